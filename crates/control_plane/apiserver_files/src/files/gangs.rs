@@ -41,24 +41,39 @@ pub(super) fn attempt_of(record: &Record<Bundle>) -> Option<Gang> {
     record.value.checkpoint.as_ref()?.gang
 }
 
-impl Unmatched {
-    /// `group`: all checkpoints of one Job, in key order.
-    pub fn among(group: &[Record<Bundle>]) -> Unmatched {
+fn rank_of(record: &Record<Bundle>) -> u32 {
+    Id::of_key(&record.key).index.unwrap_or_default()
+}
+
+fn links(group: &[Record<Bundle>]) -> impl Iterator<Item = &Record<Bundle>> {
+    group.iter().filter(|record| record.value.state != State::Open && !record.value.is_collected())
+}
+
+/// The attempt that has stored the checkpoint with this ID.
+fn attempt_with(group: &[Record<Bundle>], id: &str) -> Option<i64> {
+    let at = group.binary_search_by_key(&id, |record| split_key(&record.key).1).ok()?;
+    Some(attempt_of(&group[at])?.id)
+}
+
+/// What the checkpoints of one Job say about its attempts.
+struct History {
+    attempts: BTreeMap<i64, Attempt>,
+    /// Each attempt that a rank has resumed from or skipped, with the rewinds of that time.
+    resumed: BTreeSet<(i64, u32)>,
+    ranks_with_files: BTreeSet<u32>,
+}
+
+impl History {
+    fn of(group: &[Record<Bundle>]) -> History {
         let mut attempts = BTreeMap::<i64, Attempt>::new();
         let mut resumed = BTreeSet::new();
         // If any rank saves, the first does.
-        let mut with_files = BTreeSet::from([0]);
-        let links = || group.iter().filter(|record| record.value.state != State::Open && !record.value.is_collected());
-        let rank_of = |record: &Record<Bundle>| Id::of_key(&record.key).index.unwrap_or_default();
-        let attempt_with = |id: &str| {
-            let at = group.binary_search_by_key(&id, |record| split_key(&record.key).1).ok()?;
-            Some(attempt_of(&group[at])?.id)
-        };
-        for record in links() {
+        let mut ranks_with_files = BTreeSet::from([0]);
+        for record in links(group) {
             let rank = rank_of(record);
             let gang = attempt_of(record);
             if gang.is_none_or(|gang| !gang.empty) {
-                with_files.insert(rank);
+                ranks_with_files.insert(rank);
             }
             let Some((gang, checkpoint)) = gang.zip(record.value.checkpoint.as_ref()) else { continue };
             let attempt = attempts.entry(gang.id).or_default();
@@ -70,26 +85,42 @@ impl Unmatched {
             attempt.has_empty_rank |= gang.empty && !attempt.is_set;
             attempt.rewinds = checkpoint.rewinds;
             resumed.insert((gang.resumed, attempt.rewinds));
-            resumed.extend(attempt_with(&checkpoint.skipped).map(|skipped| (skipped, attempt.rewinds)));
+            resumed.extend(attempt_with(group, &checkpoint.skipped).map(|skipped| (skipped, attempt.rewinds)));
         }
-        let rewinds = attempts.values().map(|attempt| attempt.rewinds).max().unwrap_or_default();
+        History { attempts, resumed, ranks_with_files }
+    }
+
+    fn rewinds(&self) -> u32 {
+        self.attempts.values().map(|attempt| attempt.rewinds).max().unwrap_or_default()
+    }
+
+    fn unmatched(&self) -> BTreeSet<i64> {
+        let rewinds = self.rewinds();
         // Such a program has nothing to lose on a rank that has never had any files.
-        let saves_on_some_ranks = attempts.values().any(|attempt| attempt.has_progress && attempt.has_empty_rank);
+        let saves_on_some_ranks = self.attempts.values().any(|attempt| attempt.has_progress && attempt.has_empty_rank);
         let is_whole = |attempt: &Attempt| {
             attempt.stored.len() >= attempt.ranks as usize
-                || (saves_on_some_ranks && !attempt.is_set && attempt.stored.is_superset(&with_files))
+                || (saves_on_some_ranks && !attempt.is_set && attempt.stored.is_superset(&self.ranks_with_files))
         };
         // Once a rank has resumed from an attempt, it counts although older checkpoints are deleted.
         let counts = |id: i64, attempt: &Attempt| {
-            resumed.contains(&(id, rewinds))
+            self.resumed.contains(&(id, rewinds))
                 || (attempt.rewinds == rewinds && attempt.has_progress && is_whole(attempt))
         };
-        attempts.retain(|id, attempt| !counts(*id, attempt));
-        let counts = |record: &&Record<Bundle>| attempt_of(record).is_some_and(|gang| !attempts.contains_key(&gang.id));
-        let of_rank_0 = links().take_while(|record| rank_of(record) == 0).filter(counts);
+        self.attempts.iter().filter(|(id, attempt)| !counts(**id, attempt)).map(|(id, _)| *id).collect()
+    }
+}
+
+impl Unmatched {
+    /// `group`: all checkpoints of one Job, in key order.
+    pub fn among(group: &[Record<Bundle>]) -> Unmatched {
+        let history = History::of(group);
+        let attempts = history.unmatched();
+        let is_matched = |record: &&Record<Bundle>| attempt_of(record).is_some_and(|gang| !attempts.contains(&gang.id));
+        let of_rank_0 = links(group).take_while(|record| rank_of(record) == 0).filter(is_matched);
         let current = of_rank_0.filter_map(|record| record.value.checkpoint.as_ref()).max_by_key(|it| it.sequence);
-        let settled = current.and_then(|current| attempt_with(&current.settled));
-        Unmatched { attempts: attempts.into_keys().collect(), rewinds, settled }
+        let settled = current.and_then(|current| attempt_with(group, &current.settled));
+        Unmatched { attempts, rewinds: history.rewinds(), settled }
     }
 
     /// The ID of the checkpoint that stays current, if `record` is from a fallback and does not count.
