@@ -77,6 +77,22 @@ impl Site {
         fs::write(self.members.folder().join(name), "").unwrap();
     }
 
+    fn restart_server(&mut self, flags: &[&str]) {
+        self.members.stop(0);
+        self.members.launch_as(0, "existing", flags, &[]);
+        self.members.wait_ready(0);
+    }
+
+    /// Returns when the namespace has no room for any file.
+    fn fill_quota(&self) {
+        self.admin.create(&quota("full", json!({"raftsman.io/files": "100"})));
+        self.user.write("probe", "");
+        wait_until("the quota applies", || {
+            self.user.write("probe", self.user.read("probe") + "x");
+            self.user.run("files upload probe").code != Some(0)
+        });
+    }
+
     /// Finds a file in the volume of the node's only Pod.
     fn volume_file(&self, name: &str) -> PathBuf {
         let files = walkdir::WalkDir::new(self.members.folder().join("n1/agent/files/pods")).into_iter().flatten();
@@ -122,12 +138,7 @@ fn a_crash_costs_only_the_work_since_the_last_copy() {
     site.wait_for_why(&["the stored checkpoint, of Pod job-"]);
 
     // The second copy is on the node only.
-    site.admin.create(&quota("full", json!({"raftsman.io/files": "100"})));
-    site.user.write("probe", "");
-    wait_until("the quota applies", || {
-        site.user.write("probe", site.user.read("probe") + "x");
-        site.user.run("files upload probe").code != Some(0)
-    });
+    site.fill_quota();
     site.release("second");
     site.wait_for_why(&["is not up to date", "leave a fifth free"]);
     site.wait_until_stored("state/step", "one");
@@ -168,6 +179,23 @@ fn what_a_task_writes_after_a_save_continues_with_it() {
 }
 
 #[test]
+fn output_that_could_not_be_stored_is_known_to_be_missing() {
+    let mut site = Site::start();
+    let script = "[ -e state/step ] && exit
+        echo one > state/step; await evaluate; echo best > out/best; sleep 600";
+    site.submit("--requeue --collect out/", script);
+    site.wait_until_stored("state/step", "one");
+    site.fill_quota();
+    site.release("evaluate");
+    site.wait_for_why(&["its latest collected files are not stored"]);
+    site.crash();
+    site.admin.delete("resourcequota", "full");
+    site.boot();
+    ends(&site.admin, "job", "Complete");
+    assert_has(&site.user.run("job download job results").stderr, &[api::checkpoint::INCOMPLETE]);
+}
+
+#[test]
 fn only_a_message_from_before_the_save_survives_a_failure() {
     let site = Site::start();
     let script = "step=$(cat state/step || echo 0); echo $step:$(cat /dev/termination-log) >> $SITE/journal
@@ -181,17 +209,22 @@ fn only_a_message_from_before_the_save_survives_a_failure() {
 }
 
 #[test]
-fn a_copy_gives_way_to_its_tasks_exit() {
-    let site = Site::start();
+fn a_copy_gives_way_to_its_tasks_exit_once_that_is_stored() {
+    let mut site = Site::start();
     site.admin.create(&quota("small", json!({"raftsman.io/files": "2Mi"})));
     let script = "save() { head -c $1 /dev/urandom > state/model; echo $2 > state/step; }
         if [ ! -e state/step ]; then save 1200k one; await exit; save 1200k two; exit 85; fi
         cat state/step >> $SITE/journal";
     site.submit("--checkpoint-exit-code 85", script);
     site.wait_until_stored("state/step", "one");
+    site.restart_server(&["--files-min-free=1Ei"]);
     site.release("exit");
+    site.wait_for_why(&["is too full"]);
+    site.wait_until_stored("state/step", "one");
+    site.restart_server(&[]);
     ends(&site.admin, "job", "Complete");
     assert_eq!(site.journal(), "two\n");
+    assert_has(&site.user.run("files list").stderr, &["evicted"]);
 }
 
 #[test]

@@ -79,6 +79,17 @@ pub struct Bundle {
     /// Attempts have failed right after resuming from this checkpoint.
     #[serde(skip_serializing_if = "is_default")]
     pub fallback: Option<Fallback>,
+    #[serde(skip_serializing_if = "is_default")]
+    pub displaced: Displaced,
+}
+
+/// The checkpoints whose room a bundle takes. Their task would resume from them, so they go only when it is sealed.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Displaced {
+    pub ids: Vec<String>,
+    /// What that frees. Until then, the bundle is not charged for it.
+    pub bytes: u64,
 }
 
 /// The stored form of a `CheckpointFallback`.
@@ -243,7 +254,8 @@ fn is_default<T: Default + PartialEq>(value: &T) -> bool {
 impl Bundle {
     /// The bytes that count against the limits.
     pub fn charged(&self) -> u64 {
-        self.bytes.saturating_sub(self.shared)
+        let displaced = if self.state == State::Open { self.displaced.bytes } else { 0 };
+        self.bytes.saturating_sub(self.shared + displaced)
     }
 
     /// Whether it has the collected files that continue with a checkpoint.

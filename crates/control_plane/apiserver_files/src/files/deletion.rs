@@ -22,6 +22,7 @@ use super::gangs::{Unmatched, attempt_of};
 use super::kept::{is_surplus, is_unfinished, kept};
 use super::retention::{self, Action};
 use super::service::{Files, Namespace, SUBJECT, namespaces};
+use super::sharing::heirs;
 use super::uses::{Need, User, Uses};
 
 const INTERVAL_MIN: Duration = Duration::from_secs(1);
@@ -169,7 +170,15 @@ impl Files {
     pub(super) async fn erase_surplus(&self, key: &str) -> Result<(), StatusError> {
         let (task, unmatched) = self.task_records(split_key(key).0, &Id::of_key(key));
         let kept = kept(&task, &unmatched);
-        self.erase(&Vec::from_iter(task.iter().filter(|record| is_surplus(record, &task, &kept)).cloned())).await
+        let surplus = Vec::from_iter(task.iter().filter(|record| is_surplus(record, &task, &kept)).cloned());
+        self.erase(&surplus).await?;
+        // A recount reads the whole namespace, so it is left to the mirror.
+        let heirs = heirs(&task, &surplus);
+        if !heirs.is_empty() {
+            self.rewrite_all(&heirs).await?;
+            self.ledger.request_recount(split_key(key).0);
+        }
+        Ok(())
     }
 
     /// Frees the room of the checkpoints that a task began before `id` and never finished.

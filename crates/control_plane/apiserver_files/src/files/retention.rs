@@ -163,13 +163,25 @@ pub(super) fn expendable<'a>(records: &'a [Stored], uses: &Uses, now: i64) -> Ve
                 _ if gives_way(record, task, &kept, is_input, uses) => Some(Rank::Released),
                 _ if is_left_over(record, uses) => Some(Rank::Superseded),
                 Some(Rank::Collected) if has_succeeded(record, records) => Some(Rank::Superseded),
-                None if record.value.is_copy() && record.value.state != State::Open => Some(Rank::Current),
+                Some(Rank::Candidate) if attempt_of(record).is_some() && have_peers_succeeded(record, uses) => {
+                    Some(Rank::Current)
+                }
+                None if record.value.is_copy() && record.value.state != State::Open => {
+                    have_peers_succeeded(record, uses).then_some(Rank::Current)
+                }
                 rank => rank,
             };
             found.extend(task.iter().filter_map(|record| Some((rank_of(record)?, record))));
         }
     }
     found
+}
+
+/// Whether no other rank can fail any more, and take the record's task back to its checkpoint. It holds outside a gang.
+fn have_peers_succeeded(record: &Stored, uses: &Uses) -> bool {
+    let id = Id::of_key(&record.key);
+    let ranks = attempt_of(record).map_or(0, |gang| gang.ranks);
+    (0..ranks).map(Some).all(|rank| rank == id.index || uses.has_succeeded(id.group, rank))
 }
 
 /// Whether it is a copy that no attempt will resume from. Every task that runs for long enough leaves some when it succeeds.

@@ -34,6 +34,11 @@ fn kept(task: &[Stored]) -> Vec<&Stored> {
     super::kept(task, &Unmatched::default())
 }
 
+/// The order of eviction of each record that can give way.
+fn orders(records: &[Stored], uses: &Uses) -> Vec<Rank> {
+    expendable(records, uses, NOW).into_iter().map(|(order, _)| order).collect()
+}
+
 fn due(records: &[Stored]) -> Vec<(&str, Action)> {
     expire(records, &uses(), 30 * DAY, NOW).into_iter().map(|(it, action)| (split_key(&it.key).1, action)).collect()
 }
@@ -83,8 +88,7 @@ fn an_index_keeps_its_latest_attempts_and_its_largest_whenever_they_arrive() {
     let mut task = Vec::from_iter((0..9).map(|n| stored(&format!("job/0/{n}"), State::Sealed, n, None)));
     task.iter_mut().zip(0..).for_each(|(record, n)| record.value.pod_created = Some(n));
     assert_eq!(pods(kept(&task)), "87654");
-    let ranks = Vec::from_iter(expendable(&task[7..], &uses(), NOW).into_iter().map(|it| it.0));
-    assert_eq!(ranks, [Rank::Earlier, Rank::Partial]);
+    assert_eq!(orders(&task[7..], &uses()), [Rank::Earlier, Rank::Partial]);
     (task[1].value.bytes, task[7].value.state) = (1, State::Counted);
     assert_eq!(pods(kept(&task)), "7865431");
     assert_eq!(due(&task), ["job/0/0", "job/0/2"].map(|id| (id, Action::Delete)));
@@ -127,11 +131,10 @@ fn collected_files_stay_with_their_checkpoint_and_a_gang_keeps_what_it_restarts_
     }
     assert_eq!(pods(kept(&records[..4])), "ba");
     assert_eq!(due(&records), []);
-    let ranks = |records| Vec::from_iter(expendable(records, &uses(), NOW).into_iter().map(|found| found.0));
-    assert_eq!(ranks(&records), [Rank::Collected; 3]);
+    assert_eq!(orders(&records, &uses()), [Rank::Collected; 3]);
     let mut alone = records[..4].to_vec();
     alone.iter_mut().for_each(|record| record.value.checkpoint.as_mut().unwrap().gang = None);
-    assert_eq!(ranks(&alone), [Rank::Ancestor, Rank::Ancestor, Rank::Collected]);
+    assert_eq!(orders(&alone, &uses()), [Rank::Ancestor, Rank::Ancestor, Rank::Collected]);
     assert_eq!(due(&alone[1..]), [("needed/0/a.collected", Action::Delete)]);
 }
 
@@ -176,7 +179,7 @@ fn a_copy_that_may_be_torn_never_displaces_the_newest_settled_one() {
 fn copies_stay_during_a_fallback_and_give_way_after_a_success() {
     let mut task = copies("sss");
     task[2].value.fallback = Some(Fallback::default());
-    assert!(expendable(&task, &uses(), NOW).iter().map(|(rank, _)| *rank).eq([Rank::Candidate; 3]));
+    assert_eq!(orders(&task, &uses()), [Rank::Candidate; 3]);
     assert_eq!(evictable(&task, &Uses::default()), "123");
     let done = Succeeded { indexes: [0].into_iter().collect(), is_running: true };
     assert_eq!(evictable(&task, &Uses { succeeded: [("needed".to_owned(), done)].into(), ..uses() }), "123");
@@ -222,10 +225,21 @@ fn every_rank_keeps_the_attempt_that_is_settled_on_rank_0() {
 #[test]
 fn the_checkpoints_of_every_rank_stay_while_rank_0_falls_back() {
     let mut group = [0, 1].map(|rank| [part(rank, 1, [0; 3], true), part(rank, 2, [1, 1, 0], true)]).concat();
-    let ranks = |group: &[Stored]| Vec::from_iter(expendable(group, &uses(), NOW).into_iter().map(|it| it.0));
-    assert_eq!(ranks(&group), [Rank::Ancestor; 2]);
+    assert_eq!(orders(&group, &uses()), [Rank::Ancestor; 2]);
     group[1].value.fallback = Some(Fallback::default());
-    assert_eq!(ranks(&group), [Rank::Candidate; 4]);
+    assert_eq!(orders(&group, &uses()), [Rank::Candidate; 4]);
+}
+
+#[test]
+fn the_last_set_of_a_gang_stays_while_another_rank_can_fail() {
+    let mut set = [0, 1].map(|rank| part(rank, 1, [0; 3], true));
+    set.iter_mut().for_each(|record| record.value.checkpoint.as_mut().unwrap().copy = 1);
+    assert_eq!(orders(&set, &uses()), []);
+    let peer = Succeeded { indexes: [1].into_iter().collect(), is_running: true };
+    let uses = Uses { succeeded: [("needed".to_owned(), peer)].into(), ..uses() };
+    assert_eq!(expendable(&set, &uses, NOW), [(Rank::Current, &set[0])]);
+    set[0].value.fallback = Some(Fallback::default());
+    assert_eq!(orders(&set, &uses), [Rank::Current, Rank::Candidate]);
 }
 
 #[test]
@@ -263,9 +277,8 @@ fn collected_files_give_way_once_no_attempt_needs_them() {
     records.sort_by(|a, b| a.key.cmp(&b.key));
     let user = User { name: String::new(), need: Need::Run };
     let running = Uses { users: [("job-checkpoint".to_owned(), user)].into(), ..Uses::default() };
-    let ranks = |uses| Vec::from_iter(expendable(&records, uses, NOW).into_iter().map(|found| found.0));
-    assert_eq!(ranks(&running), [Rank::Collected, Rank::Superseded]);
-    assert_eq!(ranks(&Uses::default()), [Rank::Superseded; 2]);
+    assert_eq!(orders(&records, &running), [Rank::Collected, Rank::Superseded]);
+    assert_eq!(orders(&records, &Uses::default()), [Rank::Superseded; 2]);
 }
 
 #[test]

@@ -6,14 +6,15 @@ use api::advice::Command;
 use api::checkpoint::results_id_of;
 use api::status::{self, StatusError};
 use api::{files, quantity};
-use apiserver_core::model::bundle::{Bundle, Checkpoint, Id, Usage, split_key};
+use apiserver_core::model::bundle::{Bundle, Checkpoint, Displaced, Id, Usage, split_key};
 use apiserver_core::model::resource::resource_of;
 use apiserver_core::storage::handles::Handles;
 use apiserver_core::storage::records::Record;
 use proto::core_v1::ResourceQuota;
 use proto::raftsman_v1::BundleIndex;
 
-use super::deletion::Cause;
+use super::deletion::{ATTEMPTS, Cause};
+use super::gangs::attempt_of;
 use super::retention::{Rank, expendable};
 use super::service::{Files, Namespace, namespaces};
 use super::sharing::Sharing;
@@ -75,11 +76,13 @@ fn necessary(victims: &[Candidate], freed: &[u64], needed: Amount) -> Vec<Candid
 
 /// A checkpoint at a task's exit cannot wait, so it evicts the most. One partial result is worth no more than another.
 fn may_evict(Incoming { id, bundle: new, .. }: &Incoming<'_>, rank: Rank, victim: &Record<Bundle>) -> bool {
+    let is_rank = attempt_of(victim).is_some();
     let (id, victim) = (Id::parse(id), Id::of_key(&victim.key));
     let is_parent = new.checkpoint.as_ref().map(|origin| Id::parse(&origin.parent) == victim);
     let is_own_result = !new.partial && (id.group, id.index) == (results_id_of(victim.group), victim.index);
     match rank {
-        Rank::Candidate | Rank::Current if is_own_result && new.checkpoint.is_none() => true,
+        Rank::Current if is_own_result && new.checkpoint.is_none() => true,
+        Rank::Candidate if is_own_result && new.checkpoint.is_none() => !is_rank,
         // The exit of a rank may not count, and its gang then needs the copy.
         Rank::Current => {
             let is_successor = |origin: &Checkpoint| origin.orderly && origin.gang.is_none() && !origin.is_collected;
@@ -110,6 +113,18 @@ pub(super) struct Incoming<'a> {
 }
 
 type Candidate = (Rank, Record<Bundle>);
+
+/// Whether a victim has to stay until `new` is sealed, because its task would start over if its node were lost meanwhile.
+fn is_displaced_at_seal(new: &Bundle, rank: Rank) -> bool {
+    rank >= Rank::Candidate && !new.is_copy()
+}
+
+/// What a new bundle is not charged for.
+#[derive(Default)]
+pub(super) struct Room {
+    pub sharing: Sharing,
+    pub displaced: Displaced,
+}
 
 fn full(scope: Scope, namespace: &str, (used, limit): (Usage, Amount), added: Amount, spared: u64) -> StatusError {
     let size = |bytes: u64| match bytes >> 20 {
@@ -173,40 +188,88 @@ impl Files {
             .any(|scope| excess(self.usage_and_limit(scope, namespace), Amount::default()).is_some())
     }
 
-    /// The first limit that `new` exceeds, by how much, and the error for it.
-    fn shortage(&self, new: &Incoming<'_>, sharing: &Sharing) -> Option<(Scope, Amount, StatusError)> {
-        let bytes = new.bundle.bytes.saturating_sub(sharing.bytes + new.old.map_or(0, Bundle::charged));
+    /// By how much `new` exceeds a limit, and the error for that.
+    fn shortage(&self, scope: Scope, new: &Incoming<'_>, uncharged: u64) -> Option<(Amount, StatusError)> {
+        let bytes = new.bundle.bytes.saturating_sub(uncharged + new.old.map_or(0, Bundle::charged));
         let added = Amount { bytes, bundles: new.old.is_none().into() };
-        [Scope::Namespace, Scope::Cluster].into_iter().find_map(|scope| {
-            let (used, limit) = self.usage_and_limit(scope, new.namespace);
-            let spared = if new.bundle.is_copy() { limit.bytes / SPARED_PART } else { 0 };
-            let needed = excess((used, limit), Amount { bytes: added.bytes + spared, ..added })?;
-            Some((scope, needed, full(scope, &new.namespace.name, (used, limit), added, spared)))
-        })
+        let (used, limit) = self.usage_and_limit(scope, new.namespace);
+        let spared = if new.bundle.is_copy() { limit.bytes / SPARED_PART } else { 0 };
+        let needed = excess((used, limit), Amount { bytes: added.bytes + spared, ..added })?;
+        Some((needed, full(scope, &new.namespace.name, (used, limit), added, spared)))
     }
 
-    /// Checks that `new` fits, and deletes expendable bundles if that helps. Returns what it shares with the remaining ones.
-    pub(super) async fn make_room(&self, new: &Incoming<'_>) -> Result<Sharing, StatusError> {
-        let sharing = self.sharing(&new.namespace.uid, new.index).await?;
-        if self.shortage(new, &sharing).is_none() {
-            return Ok(sharing);
+    fn exceeded(&self, new: &Incoming<'_>, room: &Room) -> Option<Scope> {
+        let uncharged = room.sharing.bytes + room.displaced.bytes;
+        [Scope::Namespace, Scope::Cluster].into_iter().find(|scope| self.shortage(*scope, new, uncharged).is_some())
+    }
+
+    /// Checks that `new` fits, and deletes expendable bundles if that helps.
+    pub(super) async fn make_room(&self, new: &Incoming<'_>) -> Result<Room, StatusError> {
+        let mut room = Room { sharing: self.sharing(&new.namespace.uid, new.index).await?, ..Room::default() };
+        if self.exceeded(new, &room).is_none() {
+            return Ok(room);
         }
         let _alone = self.evicting.lock().await;
         // The ledger may be incomplete, and nothing is deleted on an estimate.
         self.recount(&new.namespace.uid).await?;
         let mut rounds = 0..EVICTION_ROUNDS;
         loop {
-            let sharing = self.sharing(&new.namespace.uid, new.index).await?;
-            let Some((scope, needed, error)) = self.shortage(new, &sharing) else { return Ok(sharing) };
+            room.sharing = self.sharing(&new.namespace.uid, new.index).await?;
+            let Some(scope) = self.exceeded(new, &room) else { return Ok(room) };
+            // What was displaced is still there, so it is chosen again.
+            let Some((needed, error)) = self.shortage(scope, new, room.sharing.bytes) else { continue };
             let among = if scope == Scope::Cluster { namespaces(&self.handles) } else { vec![new.namespace.clone()] };
-            if rounds.next().is_none() || !Box::pin(self.evict(&among, new, needed)).await? {
+            if rounds.next().is_none() {
                 return Err(error);
             }
+            room.displaced = Box::pin(self.evict(&among, new, needed)).await?.ok_or(error)?;
         }
     }
 
-    /// Deletes nothing, and returns false, unless that frees `needed`.
-    async fn evict(&self, among: &[Namespace], new: &Incoming<'_>, needed: Amount) -> Result<bool, StatusError> {
+    /// Deletes the victims that free `needed`, but for those that it returns.
+    async fn evict(
+        &self,
+        among: &[Namespace],
+        new: &Incoming<'_>,
+        needed: Amount,
+    ) -> Result<Option<Displaced>, StatusError> {
+        let Some(victims) = self.victims(among, new, needed).await? else { return Ok(None) };
+        let first_displaced = victims.partition_point(|(rank, _)| !is_displaced_at_seal(new.bundle, *rank));
+        let mut displaced = Displaced::default();
+        if first_displaced < victims.len() {
+            displaced
+                .ids
+                .extend(victims[first_displaced..].iter().map(|(_, record)| split_key(&record.key).1.to_owned()));
+            displaced.bytes = self.freed_by(&victims, new).await?[first_displaced..].iter().sum();
+        }
+        let mut due = by_namespace(&victims[..first_displaced]);
+        for namespace in among {
+            let own = due.remove(namespace.uid.as_str()).unwrap_or_default();
+            self.delete_records(namespace, own, Cause::Evicted).await?;
+        }
+        Ok(Some(displaced))
+    }
+
+    /// Deletes what a bundle has displaced. It must be sealed.
+    pub(super) async fn evict_displaced(&self, namespace: &str, displaced: &Displaced) -> Result<(), StatusError> {
+        for _ in 0..ATTEMPTS {
+            let found = displaced.ids.iter().filter_map(|id| self.record(namespace, id).transpose());
+            let records = found.collect::<Result<Vec<_>, _>>()?;
+            if records.is_empty() {
+                break;
+            }
+            self.delete_records(&self.namespace(namespace)?, records, Cause::Evicted).await?;
+        }
+        Ok(())
+    }
+
+    /// In the order of their ranks. `None` if no choice frees `needed`.
+    async fn victims(
+        &self,
+        among: &[Namespace],
+        new: &Incoming<'_>,
+        needed: Amount,
+    ) -> Result<Option<Vec<Candidate>>, StatusError> {
         let (mut candidates, now) = (Vec::<Candidate>::new(), self.now());
         for namespace in among {
             let records = self.records(&namespace.uid, "");
@@ -222,20 +285,16 @@ impl Files {
             |rank: Rank| !matches!(rank, Rank::Collected | Rank::Candidate | Rank::Current) && !new.bundle.is_copy();
         candidates.retain(|(rank, record)| may_wait(*rank) || may_evict(new, *rank, record));
         // Nothing that cost compute goes if uploads are enough, even if the caller has to wait until they are old enough.
-        let Some(count) = enough(&self.freed_by(&candidates, new).await?, needed) else { return Ok(false) };
+        let Some(count) = enough(&self.freed_by(&candidates, new).await?, needed) else { return Ok(None) };
         let needs_results = candidates[count - 1].0 > Rank::Fresh;
         candidates.retain(|(rank, record)| may_evict(new, *rank, record) && (needs_results || *rank <= Rank::Fresh));
         let freed = self.freed_by(&candidates, new).await?;
-        let Some(count) = enough(&freed, needed) else { return Ok(false) };
+        let Some(count) = enough(&freed, needed) else { return Ok(None) };
         let fewer = necessary(&candidates[..count], &freed[..count], needed);
         // A spared bundle may share chunks with the victims.
         let are_enough = enough(&self.freed_by(&fewer, new).await?, needed).is_some();
-        let mut victims = by_namespace(if are_enough { &fewer } else { &candidates[..count] });
-        for namespace in among {
-            let own = victims.remove(namespace.uid.as_str()).unwrap_or_default();
-            self.delete_records(namespace, own, Cause::Evicted).await?;
-        }
-        Ok(true)
+        candidates.truncate(count);
+        Ok(Some(if are_enough { fewer } else { candidates }))
     }
 
     async fn freed_by(&self, candidates: &[Candidate], new: &Incoming<'_>) -> Result<Vec<u64>, StatusError> {

@@ -29,6 +29,21 @@ pub(super) struct Sharing {
     pub sources: Vec<Record<Bundle>>,
 }
 
+/// The records of a task that may have shared chunks with the `erased` ones, charged for as many as they can have.
+pub(super) fn heirs(task: &[Record<Bundle>], erased: &[Record<Bundle>]) -> Vec<Record<Bundle>> {
+    let mut unassigned: u64 = erased.iter().map(|record| record.value.charged()).sum();
+    let mut heirs = Vec::new();
+    for record in task.iter().filter(|record| erased.iter().all(|gone| gone.key != record.key)) {
+        let inherited = record.value.shared.min(unassigned);
+        if inherited > 0 {
+            unassigned -= inherited;
+            let value = Bundle { shared: record.value.shared - inherited, ..record.value.clone() };
+            heirs.push(Record { value, ..record.clone() });
+        }
+    }
+    heirs
+}
+
 impl Files {
     /// `None` if the bundle is too small to share anything, or this server lacks its index.
     async fn chunks(&self, record: &Record<Bundle>) -> Result<Option<Arc<[Chunk]>>, StatusError> {
@@ -148,5 +163,21 @@ impl Files {
             }
         }
         Ok(freed)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn chunks_stay_charged_when_the_oldest_checkpoint_that_has_them_goes() {
+        let record = |(key, shared): (&str, u64)| {
+            let value = Bundle { bytes: 5, shared, ..Bundle::default() };
+            Record { key: key.to_owned(), value, revision: 1 }
+        };
+        let task = [("a", 0), ("b", 4), ("c", 0), ("d", 4), ("e", 4)].map(record);
+        assert_eq!(heirs(&task, &task[..1]), [("b", 0), ("d", 3)].map(record));
+        assert_eq!(heirs(&task, &[]), []);
     }
 }

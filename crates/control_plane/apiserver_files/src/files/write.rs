@@ -145,6 +145,9 @@ impl Files {
         chunk::validate(&index, limit).map_err(invalid)?;
         let objects = self.writable().await?;
         let namespace = self.namespace(&namespace)?;
+        if let Some(amended) = new.amends() {
+            Box::pin(self.mark_outdated(&namespace, amended, &id)).await?;
+        }
         if new.checkpoint.is_some() {
             Box::pin(self.erase_abandoned(&namespace, &id)).await?;
         }
@@ -154,6 +157,28 @@ impl Files {
         }
         let missing = self.missing(&namespace.uid, &bundle, &index).await?.ok_or_else(begin_again)?;
         Ok(progress(&id, missing.into_values(), false))
+    }
+
+    /// Records that the collected files of the copy `amended` are no longer the latest. If those of `id` are never sealed, are
+    /// evicted, or are unknown to an older agent, the task then does not take the earlier ones for complete.
+    async fn mark_outdated(&self, namespace: &Namespace, amended: &str, id: &str) -> Result<(), StatusError> {
+        let id = Id::parse(id);
+        let task = self.records(&namespace.uid, &files::result_bundle(id.group, id.index, ""));
+        let is_outdated = |record: &&Record<Bundle>| {
+            let is_earlier_amendment = record.value.amends() == Some(amended) && Id::of_key(&record.key).copy < id.copy;
+            is_earlier_amendment || split_key(&record.key).1 == amended
+        };
+        let mark = |old: Option<Bundle>| {
+            let marked = old.and_then(|mut bundle| {
+                bundle.checkpoint.as_mut().filter(|checkpoint| !checkpoint.incomplete)?.incomplete = true;
+                Some(bundle)
+            });
+            Ok((marked.map_or(Update::Keep, Update::Put), ()))
+        };
+        for record in task.iter().filter(is_outdated) {
+            self.handles.records().update(&record.key, mark).await?;
+        }
+        Ok(())
     }
 
     /// This server's store, if it can accept bundles. The cache must be current.
@@ -200,9 +225,11 @@ impl Files {
         let (old, mut sharing) = (self.record(&namespace.name, id)?, Sharing::default());
         let (revision, old) = old.map_or((0, None), |old| (old.revision, Some(old.value)));
         if begun(old.clone(), &new)?.directory == new.directory {
-            sharing = self.make_room(&Incoming { namespace, id, bundle: &new, index, old: old.as_ref() }).await?;
+            let room = self.make_room(&Incoming { namespace, id, bundle: &new, index, old: old.as_ref() }).await?;
+            sharing = room.sharing;
             (new.shared, new.has_links) = (sharing.bytes, !sharing.links.is_empty());
             self.or_elsewhere(self.own_objects()?.require_space(new.charged())).await?;
+            new.displaced = room.displaced;
         }
         let (records, key, new) = (self.handles.records(), key(&namespace.uid, id), &new);
         let stored = if new.has_links {
@@ -310,6 +337,12 @@ impl Files {
         if let Some(sealed) = self.current(&record.key, &record.value.directory) {
             self.offer(&sealed).await?;
             objects.describe(&sealed).await;
+        }
+        // Once the Pod has ended, its replacement needs them.
+        let is_running =
+            || self.unfinished_pod(&at.namespace, &record.value.pod, id.pod_uid.unwrap_or_default()).is_ok();
+        if !record.value.displaced.ids.is_empty() && !record.value.partial && is_running() {
+            Box::pin(self.evict_displaced(&at.namespace, &record.value.displaced)).await?;
         }
         // A task can store thousands of checkpoints between two sweeps.
         if record.value.checkpoint.is_some() {
