@@ -29,6 +29,7 @@ mod room;
 mod service;
 mod sharing;
 mod uses;
+mod victims;
 mod write;
 
 use std::sync::Arc;

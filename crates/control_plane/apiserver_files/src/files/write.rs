@@ -16,9 +16,9 @@ use proto::raftsman_v1::{BeginBundleRequest, BundleIndex, BundleProgress, Bundle
 
 use super::objects::{INDEX, Objects};
 use super::replica::{chunk_at, object_name};
-use super::room::Incoming;
 use super::service::{Files, Namespace, SUBJECT};
 use super::sharing::Sharing;
+use super::victims::Incoming;
 use crate::blobs::holders;
 
 const NAME_BYTES_MAX: usize = 128;
