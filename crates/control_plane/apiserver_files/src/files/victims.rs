@@ -44,11 +44,13 @@ fn enough(freed: &[u64], needed: Amount) -> Option<usize> {
 
 /// The victims that remain if each one of value is spared that the others make unnecessary, starting with the most valuable.
 fn necessary(victims: &[Candidate], freed: &[u64], needed: Amount) -> Vec<Candidate> {
-    let (mut bytes, mut bundles) = (freed.iter().sum::<u64>(), freed.len() as u64);
+    let mut bytes: u64 = freed.iter().sum();
+    let mut bundles = freed.len() as u64;
     let mut remaining = Vec::new();
     for (victim, freed) in victims.iter().zip(freed).rev() {
         if victim.0 > Rank::Unused && bytes - freed >= needed.bytes && bundles > needed.bundles {
-            (bytes, bundles) = (bytes - freed, bundles - 1);
+            bytes -= freed;
+            bundles -= 1;
         } else {
             remaining.push(victim.clone());
         }
@@ -60,7 +62,8 @@ fn necessary(victims: &[Candidate], freed: &[u64], needed: Amount) -> Vec<Candid
 /// A checkpoint at a task's exit cannot wait, so it evicts the most. One partial result is worth no more than another.
 fn may_evict(Incoming { id, bundle: new, .. }: &Incoming<'_>, rank: Rank, victim: &Record<Bundle>) -> bool {
     let is_rank = attempt_of(victim).is_some();
-    let (id, victim) = (Id::parse(id), Id::of_key(&victim.key));
+    let id = Id::parse(id);
+    let victim = Id::of_key(&victim.key);
     let is_parent = new.checkpoint.as_ref().map(|origin| Id::parse(&origin.parent) == victim);
     let is_own_result = !new.partial && (id.group, id.index) == (results_id_of(victim.group), victim.index);
     match rank {
@@ -134,7 +137,8 @@ impl Files {
         new: &Incoming<'_>,
         needed: Amount,
     ) -> Result<Option<Vec<Candidate>>, StatusError> {
-        let (mut candidates, now) = (Vec::<Candidate>::new(), self.now());
+        let mut candidates = Vec::<Candidate>::new();
+        let now = self.now();
         for namespace in among {
             let records = self.records(&namespace.uid, "");
             // Finding the users is expensive, and they can only protect more.
@@ -162,7 +166,8 @@ impl Files {
     }
 
     async fn freed_by(&self, candidates: &[Candidate], new: &Incoming<'_>) -> Result<Vec<u64>, StatusError> {
-        let (mut freed, nothing) = (BTreeMap::new(), BundleIndex::default());
+        let mut freed = BTreeMap::new();
+        let nothing = BundleIndex::default();
         for (uid, victims) in by_namespace(candidates) {
             let bytes = self.freed(uid, &victims, if uid == new.namespace.uid { new.index } else { &nothing }).await?;
             freed.extend(victims.into_iter().map(|victim| victim.key).zip(bytes));
@@ -236,6 +241,7 @@ mod tests {
         let victims = [1, 2, 3]
             .map(|revision| (Rank::Partial, Record { key: String::new(), value: Bundle::default(), revision }));
         let remaining = necessary(&victims, &[1, 1, 10], Amount { bytes: 11, bundles: 0 });
-        assert_eq!(Vec::from_iter(remaining.iter().map(|it| it.1.revision)), [1, 3]);
+        let revisions = Vec::from_iter(remaining.iter().map(|(_, record)| record.revision));
+        assert_eq!(revisions, [1, 3]);
     }
 }
