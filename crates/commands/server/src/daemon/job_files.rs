@@ -18,10 +18,11 @@ pub struct JobFilesFlags {
     /// --data-dir; off for `apiserver`]
     #[arg(long, value_name = "DIR|URL", env = "RAFTSMAN_FILES")]
     files: Option<PathBuf>,
-    /// How long the results of Jobs are kept, from 1s to 3650d. Set the same on every server
-    #[arg(long, value_name = "DURATION", env = "RAFTSMAN_FILES_RETENTION", default_value = "30d")]
+    /// Delete the results of Jobs at this age, from 1s to 3650d. Set the same on every server [default: keep them for 30d,
+    /// and then until their space is needed]
+    #[arg(long, value_name = "DURATION", env = "RAFTSMAN_FILES_RETENTION")]
     #[arg(value_parser = |text: &str| blobs::retention(text, "--files off to keep no files"))]
-    files_retention: Duration,
+    files_retention: Option<Duration>,
     /// Uncompressed size of all uploads and results at which more are refused; at least 64Ki. Set the same on every server
     #[arg(long, value_name = "SIZE", env = "RAFTSMAN_FILES_MAX_SIZE", default_value = "100Gi", value_parser = max_size)]
     files_max_size: u64,

@@ -17,7 +17,8 @@ use proto::raftsman_v1::{
 pub struct Config {
     /// `None`: this server stores nothing, but reads from other servers.
     pub backend: Option<Backend>,
-    pub max_age: Duration,
+    /// The retention that an administrator has set. Without one, data stays until its space is needed.
+    pub max_age: Option<Duration>,
     pub max_bytes: u64,
     /// Free space that a directory leaves on its file system.
     pub min_free_bytes: u64,
