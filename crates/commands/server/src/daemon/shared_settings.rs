@@ -34,7 +34,8 @@ pub fn of_apiserver(config: &apiserver::Config) -> SharedSettings {
     if let Some(backend) = &config.files.backend {
         all.insert("--files", describe(backend));
         all.insert("--files-max-size", config.files.max_bytes.to_string());
-        all.insert("--files-retention", duration::format(config.files.max_age));
+        all.insert("--files-retention", retention(config.files.max_age));
+        all.insert("the use of --files-retention", usage(config.files.max_age));
     }
     if let Some(backend) = &config.log_archive.backend {
         all.insert("--log-archive", describe(backend));
@@ -61,6 +62,16 @@ pub fn of_member(
     ];
     let snapshots = snapshots.into_iter().flat_map(|settings| settings.shared());
     all.into_iter().map(|(flag, value)| (flag.to_owned(), value)).chain(snapshots).collect()
+}
+
+/// Without one, as servers of 0.5.0 report their default.
+fn retention(set: Option<Duration>) -> String {
+    set.map_or_else(|| "720h0m0s".to_owned(), duration::format)
+}
+
+/// A retention of 30 days deletes what the default keeps.
+fn usage(set: Option<Duration>) -> String {
+    set.map(|_| "set".to_owned()).unwrap_or_default()
 }
 
 fn describe(backend: &Backend) -> String {

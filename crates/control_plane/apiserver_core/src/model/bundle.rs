@@ -81,6 +81,24 @@ pub struct Bundle {
     pub fallback: Option<Fallback>,
     #[serde(skip_serializing_if = "is_default")]
     pub displaced: Displaced,
+    /// One of a Job's results has it, once the history no longer has the Job.
+    #[serde(skip_serializing_if = "is_default")]
+    pub outcome: Option<Outcome>,
+}
+
+/// How the latest attempt of a Job has ended.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct Outcome {
+    /// Of the first attempt.
+    pub name: String,
+    /// In Unix milliseconds.
+    pub end: i64,
+    /// It has succeeded, and no result is left over from a task that it should have repeated.
+    pub is_complete: bool,
+    /// Of an Indexed Job.
+    pub completions: Option<u32>,
+    pub succeeded: u32,
 }
 
 /// The checkpoints whose room a bundle takes. Their task would resume from them, so they go only when it is sealed.

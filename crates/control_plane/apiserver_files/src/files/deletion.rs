@@ -32,7 +32,7 @@ const RETRY_AFTER: Duration = Duration::from_secs(10);
 pub(super) const ATTEMPTS: usize = 3;
 
 pub(super) async fn run(files: &Files) {
-    let interval = (files.config.max_age / 10).clamp(INTERVAL_MIN, INTERVAL_MAX);
+    let interval = files.config.max_age.map_or(INTERVAL_MAX, |age| (age / 10).clamp(INTERVAL_MIN, INTERVAL_MAX));
     let changes = files.handles.caches.kind(strategy::namespaces()).subscribe();
     let mut reconciler = Reconciler::new("delete expired files", RETRY_AFTER).on_change(changes).resync(interval);
     files.started().await;
@@ -142,9 +142,9 @@ impl Files {
         Ok(())
     }
 
-    /// In milliseconds.
-    pub(super) fn retention(&self) -> i64 {
-        i64::try_from(self.config.max_age.as_millis()).unwrap_or(i64::MAX)
+    /// In milliseconds, if an administrator has set it.
+    pub(super) fn retention(&self) -> Option<i64> {
+        self.config.max_age.map(|age| i64::try_from(age.as_millis()).unwrap_or(i64::MAX))
     }
 
     async fn mark(&self, upload: &Record<Bundle>, unused_since: Option<i64>) -> Result<(), StatusError> {

@@ -8,7 +8,7 @@ use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 
 use api::indexes::Indexes;
-use api::status::StatusError;
+use api::status::{self, StatusError};
 use api::time;
 use apiserver_core::model::bundle::{Bundle, Id, State, split_key};
 use apiserver_core::storage::cache::Caches;
@@ -16,6 +16,7 @@ use apiserver_core::storage::job_record::BATCH;
 use apiserver_core::storage::records::{self, Record};
 use proto::core_v1::{Event, EventSource, ObjectReference};
 use proto::meta_v1::ObjectMeta;
+use proto::raftsman_v1::ListResultsRequest;
 use serde::{Deserialize, Serialize};
 
 use super::deletion::deletion_of;
@@ -47,17 +48,28 @@ struct Notice {
     /// The Job had not succeeded at an eviction, so a retry may need `released`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     may_be_retried: bool,
+    /// Complete results that nobody had released are among `bundles`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    has_old_results: bool,
 }
 
 impl Notice {
     fn new(victim: &Record<Bundle>) -> Notice {
-        let name = victim.value.name.clone();
-        Notice { kind: Kind::of(victim), name, bundles: 0, time: 0, released: String::new(), may_be_retried: false }
+        Notice {
+            kind: Kind::of(victim),
+            name: victim.value.name.clone(),
+            bundles: 0,
+            time: 0,
+            released: String::new(),
+            may_be_retried: false,
+            has_old_results: false,
+        }
     }
 
     fn add(&mut self, victim: &Record<Bundle>) {
         if !victim.value.released || victim.value.state != State::Counted {
             self.bundles += 1;
+            self.has_old_results |= victim.value.state == State::Counted;
             return;
         }
         let mut indexes = self.indexes();
@@ -82,6 +94,7 @@ impl Notice {
         let at = chrono::DateTime::from_timestamp_millis(*time).map(time::rfc3339).unwrap_or_default();
         let what = match kind {
             Kind::Upload => format!("upload {name:?} ({}) was", split(key).1),
+            Kind::Results if self.has_old_results => format!("the results of Job {name} were old, and were"),
             Kind::Results if !released.is_empty() => {
                 let count = self.indexes().len();
                 let list =
@@ -203,7 +216,17 @@ impl Files {
         self.notices(Some(namespace_uid)).iter().take(NOTICES_LISTED).map(|it| it.value.message(&it.key)).collect()
     }
 
-    /// Deletes the notices that are too many, older than the retention, or of a deleted namespace.
+    /// Turns the error for a Job that is gone into the eviction of its results, if that is what has happened.
+    pub(super) fn explain_absence(&self, request: &ListResultsRequest, not_found: StatusError) -> StatusError {
+        let Ok(namespace) = self.namespace(&request.namespace) else { return not_found };
+        let kind = if request.checkpoints { Kind::Checkpoints } else { Kind::Results };
+        let notices = self.notices(Some(&namespace.uid));
+        let own = notices.iter().filter(|notice| notice.value.kind == kind && notice.value.name == request.job);
+        let latest = own.max_by_key(|notice| notice.value.time);
+        latest.map_or(not_found, |notice| status::failure(404, "NotFound", notice.value.message(&notice.key)))
+    }
+
+    /// Deletes the notices that are too many, older than a retention that is set, or of a deleted namespace.
     pub(super) async fn prune_notices(&self, namespace_uid: Option<&str>) -> Result<(), StatusError> {
         let (mut due, mut counts) = (self.notices(namespace_uid), BTreeMap::<String, usize>::new());
         let live = BTreeSet::from_iter(namespaces(&self.handles).into_iter().map(|namespace| namespace.uid));
@@ -211,7 +234,8 @@ impl Files {
             let uid = split(&notice.key).0;
             let count = counts.entry(uid.to_owned()).or_default();
             *count += 1;
-            *count > NOTICES_MAX || !live.contains(uid) || self.now() - notice.value.time > self.retention()
+            let is_expired = self.retention().is_some_and(|retention| self.now() - notice.value.time > retention);
+            *count > NOTICES_MAX || !live.contains(uid) || is_expired
         });
         self.erase(&due).await
     }

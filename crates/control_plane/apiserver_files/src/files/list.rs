@@ -141,7 +141,10 @@ impl Files {
         let mut meant = None;
         let response = match results_id.as_str() {
             "" => match self.meant(ctx, request).await {
-                Err(error) if error.is_not_found() => self.without_record(request).ok_or(error)?,
+                Err(error) if error.is_not_found() => {
+                    let found = Box::pin(self.without_record(request)).await?;
+                    found.ok_or_else(|| self.explain_absence(request, error))?
+                }
                 job => describe(meant.insert(job?), request.checkpoints)?,
             },
             id => ListResultsResponse { results_id: id.to_owned(), ..Default::default() },
@@ -197,26 +200,11 @@ impl Files {
         });
         let size = if lists_all { ATTEMPTS_PAGE } else { PAGE };
         let (results, next_page) = page(results, size, |next| next[0].index.unwrap_or_default().to_string());
-        let warnings = Vec::from_iter(eviction_notice(&self.handles.caches, &namespace_uid, &response.results_id));
+        let notice = eviction_notice(&self.handles.caches, &namespace_uid, &response.results_id);
+        let warnings = response.warnings.iter().cloned().chain(notice).collect();
         let evicted = evicted_indexes(&self.handles.caches, &namespace_uid, &response.results_id);
         let evicted_indexes = evicted.common(&without_result.missing(i32::MAX)).to_string();
         Ok(ListResultsResponse { results: results.concat(), next_page, warnings, evicted_indexes, ..response })
-    }
-
-    /// The latest results that a Job of this name has stored. They can outlive its record.
-    fn without_record(&self, request: &ListResultsRequest) -> Option<ListResultsResponse> {
-        let records = self.records(&self.namespace(&request.namespace).ok()?.uid, &request.uid);
-        let kind = if request.checkpoints { Kind::Checkpoints } else { Kind::Results };
-        let named = records.iter().filter(|it| it.value.name == request.job && Kind::of(it) == kind);
-        let results_id = Id::of_key(&named.max_by_key(|record| record.value.time)?.key).group;
-        let ids = records.iter().map(|record| Id::of_key(&record.key)).filter(|id| id.group == results_id);
-        Some(ListResultsResponse {
-            results_id: results_id.to_owned(),
-            job: request.job.clone(),
-            job_result: "Unknown".to_owned(),
-            completions: ids.filter_map(|id| id.index).max().map(|last| last.saturating_add(1)),
-            ..Default::default()
-        })
     }
 
     /// The named Job, or its latest retry. Either may have been deleted.

@@ -20,6 +20,8 @@ mod list;
 mod metrics;
 mod mirror;
 mod objects;
+mod old;
+mod outcomes;
 mod read;
 mod recovery;
 mod release;
@@ -39,6 +41,7 @@ pub use copies::{Copies, require_other_copies};
 pub use eviction::{evicted_indexes, eviction_notice};
 pub use list::lost;
 pub use objects::free_space_floor;
+pub use outcomes::keep_outcomes;
 pub use room::fullest_record_limit;
 pub use service::Files;
 

@@ -149,7 +149,7 @@ mod tests {
             Record { key: key("ns", &format!("job/0/{name}")), value, revision: 1 }
         });
         let is_safe = |found: &[Record<Bundle>]| {
-            (1..=found.len()).all(|count| expire(&found[..count], &Uses::default(), 1, 0).is_empty())
+            (1..=found.len()).all(|count| expire(&found[..count], &Uses::default(), Some(1), 0).is_empty())
         };
         assert!(!is_safe(&found));
         found.sort_by_key(|record| stored_order(&record.value));

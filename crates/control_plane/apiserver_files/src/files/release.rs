@@ -85,7 +85,7 @@ mod tests {
     }
 
     fn ranks<'a>(records: &'a [Record<Bundle>], uses: &Uses) -> Vec<(&'a str, Rank)> {
-        expendable(records, uses, 0).into_iter().map(|(rank, record)| (split_key(&record.key).1, rank)).collect()
+        expendable(records, uses, None, 0).into_iter().map(|(rank, record)| (split_key(&record.key).1, rank)).collect()
     }
 
     fn needed(need: Need) -> Uses {

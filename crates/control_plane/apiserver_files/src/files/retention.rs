@@ -14,6 +14,8 @@ const MINUTE: i64 = 60_000;
 const DAY: i64 = 1440 * MINUTE;
 /// How long an unsealed bundle can be resumed.
 const OPEN_TIME: i64 = DAY;
+/// No result is evicted for this long, unless it is released.
+const GUARANTEED_TIME: i64 = 30 * DAY;
 /// How long an upload stays after nothing names it, unless the retention of results is shorter.
 const UNUSED_TIME: i64 = 7 * DAY;
 /// A new upload is spared for this long, so that its Job can be created.
@@ -65,6 +67,8 @@ pub(super) enum Rank {
     Fresh,
     /// A partial result of an index that has succeeded, or a checkpoint that a retry is unlikely to choose.
     Superseded,
+    /// A bundle of a Job that has stored nothing for [`GUARANTEED_TIME`], and that no other work needs.
+    Old,
     /// The checkpoint before the current one, which a retry could choose.
     Ancestor,
     /// A partial result of an index that has a later one of at least its size.
@@ -76,6 +80,13 @@ pub(super) enum Rank {
     Candidate,
     /// A copy from which its task would resume. It must not keep out what that task leaves when it exits.
     Current,
+}
+
+impl Rank {
+    /// Whether it gives way to anything that needs its space, at once.
+    pub fn is_unneeded(self) -> bool {
+        self <= Rank::Old && self != Rank::Fresh
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -110,21 +121,32 @@ fn may_be_counted(record: &Stored, uses: &Uses) -> bool {
         && Id::of_key(&record.key).pod_uid.is_some_and(|uid| uses.uncounted.contains(uid))
 }
 
-/// What is due in one namespace.
-pub(super) fn expire<'a>(records: &'a [Stored], uses: &Uses, retention: i64, now: i64) -> Vec<(&'a Stored, Action)> {
+/// Whether nothing needs a Job's results, and all are older than `age`. They go together, so that no download finds a part.
+fn is_idle(group: &[Stored], uses: &Uses, age: i64, now: i64) -> bool {
+    !uses.users.contains_key(Id::of_key(&group[0].key).group)
+        && group.iter().all(|record| now - record.value.time > age)
+}
+
+/// What is due in one namespace. Without a `retention`, no result expires.
+pub(super) fn expire<'a>(
+    records: &'a [Stored],
+    uses: &Uses,
+    retention: Option<i64>,
+    now: i64,
+) -> Vec<(&'a Stored, Action)> {
+    let unused_time = retention.map_or(UNUSED_TIME, |retention| retention.min(UNUSED_TIME));
     let mut actions = Vec::new();
     for group in groups(records) {
         let id = Id::of_key(&group[0].key);
         let is_used = uses.users.contains_key(id.group);
-        // A Job's results expire together, so that no download finds a part of them.
-        let is_expired = !is_used && group.iter().all(|record| now - record.value.time > retention);
+        let is_expired = retention.is_some_and(|retention| is_idle(group, uses, retention, now));
         let unmatched = Unmatched::among(group);
         for task in tasks(group) {
             let kept = kept(task, &unmatched);
             for record in task {
                 let action = match record.value.state {
                     State::Open => (now - record.value.time > OPEN_TIME).then_some(Action::Delete),
-                    _ if id.is_upload() => of_upload(&record.value, is_used, retention.min(UNUSED_TIME), now),
+                    _ if id.is_upload() => of_upload(&record.value, is_used, unused_time, now),
                     _ if may_be_counted(record, uses) || (!is_expired && is_unfinished(record, &kept)) => None,
                     _ => (is_expired || position(record, &kept).is_none()).then_some(Action::Delete),
                 };
@@ -145,12 +167,20 @@ fn of_upload(upload: &Bundle, is_used: bool, unused_time: i64, now: i64) -> Opti
     }
 }
 
-/// The bundles of one namespace that may be deleted to make room.
-pub(super) fn expendable<'a>(records: &'a [Stored], uses: &Uses, now: i64) -> Vec<(Rank, &'a Stored)> {
+/// The bundles of one namespace that may be deleted to make room. A `retention` is a promise to keep results for that long.
+pub(super) fn expendable<'a>(
+    records: &'a [Stored],
+    uses: &Uses,
+    retention: Option<i64>,
+    now: i64,
+) -> Vec<(Rank, &'a Stored)> {
     let mut found = Vec::new();
     for group in groups(records) {
         let unmatched = Unmatched::among(group);
         let is_input = uses.dependents.need(group);
+        let is_old = Kind::of(&group[0]) != Kind::Upload
+            && !is_input
+            && is_idle(group, uses, retention.unwrap_or(GUARANTEED_TIME), now);
         let mut falls_back = false;
         for task in tasks(group) {
             let kept = kept(task, &unmatched);
@@ -171,7 +201,10 @@ pub(super) fn expendable<'a>(records: &'a [Stored], uses: &Uses, now: i64) -> Ve
                 }
                 rank => rank,
             };
-            found.extend(task.iter().filter_map(|record| Some((rank_of(record)?, record))));
+            for record in task {
+                let by_age = (is_old && !may_be_counted(record, uses)).then_some(Rank::Old);
+                found.extend(rank_of(record).into_iter().chain(by_age).min().map(|rank| (rank, record)));
+            }
         }
     }
     found

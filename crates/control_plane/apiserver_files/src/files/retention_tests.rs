@@ -36,11 +36,14 @@ fn kept(task: &[Stored]) -> Vec<&Stored> {
 
 /// The order of eviction of each record that can give way.
 fn orders(records: &[Stored], uses: &Uses) -> Vec<Rank> {
-    expendable(records, uses, NOW).into_iter().map(|(order, _)| order).collect()
+    expendable(records, uses, None, NOW).into_iter().map(|(order, _)| order).collect()
 }
 
 fn due(records: &[Stored]) -> Vec<(&str, Action)> {
-    expire(records, &uses(), 30 * DAY, NOW).into_iter().map(|(it, action)| (split_key(&it.key).1, action)).collect()
+    expire(records, &uses(), Some(30 * DAY), NOW)
+        .into_iter()
+        .map(|(it, action)| (split_key(&it.key).1, action))
+        .collect()
 }
 
 #[test]
@@ -79,6 +82,23 @@ fn results_expire_together_and_each_index_keeps_its_attempts() {
     assert_eq!(due(&records), expected.map(|id| (id, Action::Delete)));
 }
 
+#[test]
+fn age_alone_deletes_no_result_and_only_old_ones_that_nothing_needs_give_way() {
+    let records = [
+        stored("input/0/a", State::Counted, 90, None),
+        stored("needed/0/a", State::Counted, 90, None),
+        stored("old/0/a", State::Counted, 90, None),
+        stored("old/1/failed", State::Sealed, 31, None),
+        stored("young/0/a", State::Counted, 90, None),
+        stored("young/1/a", State::Counted, 30, None),
+    ];
+    let mut uses = uses();
+    uses.dependents.add_input("input");
+    assert_eq!(expire(&records, &uses, None, NOW + 3650 * DAY), []);
+    assert_eq!(expendable(&records, &uses, None, NOW), [(Rank::Old, &records[2]), (Rank::Old, &records[3])]);
+    assert_eq!(expendable(&records, &uses, Some(365 * DAY), NOW), [(Rank::Partial, &records[3])]);
+}
+
 fn pods(records: Vec<&Stored>) -> String {
     records.iter().filter_map(|record| Id::of_key(&record.key).pod_uid).collect()
 }
@@ -107,9 +127,9 @@ fn checkpoints_form_a_chain_whose_head_is_never_evicted() {
     assert_eq!(pods(kept(&task)), "edb");
     let rewound = Uses { rewinds: [("needed".to_owned(), 1)].into(), ..uses() };
     for (uses, expected) in [(uses(), "abcdx"), (Uses::default(), "abcdx"), (rewound, "abcx")] {
-        assert_eq!(pods(expendable(&task, &uses, NOW).into_iter().map(|it| it.1).collect()), expected);
+        assert_eq!(pods(expendable(&task, &uses, None, NOW).into_iter().map(|it| it.1).collect()), expected);
     }
-    assert_eq!(expire(&task, &Uses::default(), DAY, NOW + 2 * DAY).len(), task.len());
+    assert_eq!(expire(&task, &Uses::default(), Some(DAY), NOW + 2 * DAY).len(), task.len());
 }
 
 #[test]
@@ -161,7 +181,10 @@ fn numbers<'a>(records: impl IntoIterator<Item = &'a Stored>) -> String {
 
 fn evictable(records: &[Stored], uses: &Uses) -> String {
     numbers(
-        expendable(records, uses, NOW).into_iter().filter(|(rank, _)| *rank != Rank::Current).map(|(_, record)| record),
+        expendable(records, uses, None, NOW)
+            .into_iter()
+            .filter(|(rank, _)| *rank != Rank::Current)
+            .map(|(_, record)| record),
     )
 }
 
@@ -237,7 +260,7 @@ fn the_last_set_of_a_gang_stays_while_another_rank_can_fail() {
     assert_eq!(orders(&set, &uses()), []);
     let peer = Succeeded { indexes: [1].into_iter().collect(), is_running: true };
     let uses = Uses { succeeded: [("needed".to_owned(), peer)].into(), ..uses() };
-    assert_eq!(expendable(&set, &uses, NOW), [(Rank::Current, &set[0])]);
+    assert_eq!(expendable(&set, &uses, None, NOW), [(Rank::Current, &set[0])]);
     set[0].value.fallback = Some(Fallback::default());
     assert_eq!(orders(&set, &uses), [Rank::Current, Rank::Candidate]);
 }
@@ -297,6 +320,6 @@ fn only_partial_results_and_unused_uploads_make_room() {
         ("unused", State::Sealed, 1, Some(Rank::Unused)),
     ] {
         let records = [stored(id, state, days, None)];
-        assert_eq!(expendable(&records, &uses(), NOW).first().map(|it| it.0), expected, "{id}");
+        assert_eq!(expendable(&records, &uses(), None, NOW).first().map(|it| it.0), expected, "{id}");
     }
 }

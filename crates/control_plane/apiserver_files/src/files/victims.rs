@@ -10,6 +10,7 @@ use proto::raftsman_v1::BundleIndex;
 
 use super::deletion::{ATTEMPTS, Cause};
 use super::gangs::attempt_of;
+use super::old;
 use super::retention::{Rank, expendable};
 use super::service::{Files, Namespace};
 use super::uses::Uses;
@@ -30,7 +31,7 @@ pub(super) struct Incoming<'a> {
     pub old: Option<&'a Bundle>,
 }
 
-type Candidate = (Rank, Record<Bundle>);
+pub(super) type Candidate = (Rank, Record<Bundle>);
 
 /// How many victims must go, given the bytes that each frees. `None` if all are not enough.
 fn enough(freed: &[u64], needed: Amount) -> Option<usize> {
@@ -130,6 +131,24 @@ impl Files {
         Ok(())
     }
 
+    /// What may give way, in that order. Within a rank, the namespace with the UID `first` pays before the others.
+    pub(super) async fn candidates(&self, among: &[Namespace], first: &str) -> Result<Vec<Candidate>, StatusError> {
+        let mut candidates = Vec::<Candidate>::new();
+        let now = self.now();
+        let retention = self.retention();
+        for namespace in among {
+            let records = self.records(&namespace.uid, "");
+            // Finding the users is expensive, and they can only protect more.
+            if !expendable(&records, &Uses::default(), retention, now).is_empty() {
+                let uses = Uses::find(&self.handles, namespace).await?;
+                let found = expendable(&records, &uses, retention, now);
+                candidates.extend(found.into_iter().map(|(rank, record)| (rank, record.clone())));
+            }
+        }
+        old::sort(&mut candidates, first);
+        Ok(candidates)
+    }
+
     /// In the order of their ranks. `None` if no choice frees `needed`.
     async fn victims(
         &self,
@@ -137,18 +156,25 @@ impl Files {
         new: &Incoming<'_>,
         needed: Amount,
     ) -> Result<Option<Vec<Candidate>>, StatusError> {
-        let mut candidates = Vec::<Candidate>::new();
-        let now = self.now();
-        for namespace in among {
-            let records = self.records(&namespace.uid, "");
-            // Finding the users is expensive, and they can only protect more.
-            if !expendable(&records, &Uses::default(), now).is_empty() {
-                let uses = Uses::find(&self.handles, namespace).await?;
-                candidates.extend(expendable(&records, &uses, now).into_iter().map(|(rank, it)| (rank, it.clone())));
+        let mut candidates = self.candidates(among, &new.namespace.uid).await?;
+        candidates.retain(|(_, record)| new.old.is_none_or(|old| old.directory != record.value.directory));
+        // A store that is full of old results is normal, so no request waits for a fresh upload while they are enough.
+        if candidates.iter().any(|(rank, _)| *rank == Rank::Old) {
+            let unneeded = candidates.iter().filter(|(rank, _)| rank.is_unneeded()).cloned().collect();
+            if let Some(victims) = self.choose(unneeded, new, needed).await? {
+                return Ok(Some(old::with_whole_jobs(victims, &candidates)));
             }
         }
-        candidates.retain(|(_, record)| new.old.is_none_or(|old| old.directory != record.value.directory));
-        candidates.sort_by_key(|(rank, record)| (*rank, record.value.time));
+        let victims = self.choose(candidates.clone(), new, needed).await?;
+        Ok(victims.map(|victims| old::with_whole_jobs(victims, &candidates)))
+    }
+
+    async fn choose(
+        &self,
+        mut candidates: Vec<Candidate>,
+        new: &Incoming<'_>,
+        needed: Amount,
+    ) -> Result<Option<Vec<Candidate>>, StatusError> {
         let may_wait =
             |rank: Rank| !matches!(rank, Rank::Collected | Rank::Candidate | Rank::Current) && !new.bundle.is_copy();
         candidates.retain(|(rank, record)| may_wait(*rank) || may_evict(new, *rank, record));
@@ -176,7 +202,7 @@ impl Files {
     }
 }
 
-fn by_namespace(candidates: &[Candidate]) -> BTreeMap<&str, Vec<Record<Bundle>>> {
+pub(super) fn by_namespace(candidates: &[Candidate]) -> BTreeMap<&str, Vec<Record<Bundle>>> {
     let mut all = BTreeMap::<_, Vec<_>>::new();
     for (_, record) in candidates {
         all.entry(split_key(&record.key).0).or_default().push(record.clone());

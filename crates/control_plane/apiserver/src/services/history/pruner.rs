@@ -13,7 +13,7 @@ use apiserver_core::reconciler::Reconciler;
 use apiserver_core::storage::client::{health, unavailable};
 use apiserver_core::storage::job_record::index::{Collection, Namespace};
 use apiserver_core::storage::job_record::retention::{Candidate, over_size};
-use apiserver_core::storage::job_record::{BATCH, keys};
+use apiserver_core::storage::job_record::{BATCH, Located, keys};
 use bytes::Bytes;
 use prost::Message;
 use proto::batch_v1::CronJob;
@@ -28,6 +28,7 @@ use crate::registry::Registry;
 const INTERVAL: Duration = Duration::from_secs(1);
 /// The time between two reads of the store's quota, and between two searches for the oldest record.
 const SCAN_INTERVAL: Duration = Duration::from_secs(10);
+const AGE: &str = "age";
 
 /// Runs until it is aborted.
 pub(crate) async fn prune(registry: Arc<Registry>) {
@@ -72,9 +73,17 @@ async fn pass(registry: &Arc<Registry>) -> Result<(), StatusError> {
     super::catch_up(registry).await?;
     let planner = registry.clone();
     let plan = threads::blocking(move || plan(&planner, &known, planner.now()));
-    for (reason, keys) in plan.await.map_err(status::internal_error)? {
-        for batch in keys.chunks(BATCH) {
-            let response = send(registry, batch.iter().map(|key| delete(key.clone().into()))).await?;
+    let mut postponed = Ok(());
+    for (reason, records) in plan.await.map_err(status::internal_error)? {
+        for batch in records.chunks(BATCH) {
+            let noted = apiserver_files::files::keep_outcomes(registry, batch).await;
+            // Under an alarm nothing can be noted, and the size limit must hold all the same.
+            if noted.is_err() && reason == AGE {
+                postponed = noted;
+                break;
+            }
+            let keys = batch.iter().map(|(namespace, entry)| keys::record(namespace, &entry.uid));
+            let response = send(registry, keys.map(|key| delete(key.into()))).await?;
             let is_deleted = |one: &&pb::ResponseOp| matches!(&one.response, Some(Response::ResponseDeleteRange(range)) if range.deleted > 0);
             registry.history.metrics.pruned(reason, response.responses.iter().filter(is_deleted).count());
         }
@@ -86,11 +95,11 @@ async fn pass(registry: &Arc<Registry>) -> Result<(), StatusError> {
             send(registry, batch.iter().cloned()).await?;
         }
     }
-    super::catch_up(registry).await
+    super::catch_up(registry).await.and(postponed)
 }
 
-/// The keys of the records to delete, by reason.
-fn plan(registry: &Registry, known: &HashSet<Arc<str>>, now: Instant) -> [(&'static str, Vec<String>); 3] {
+/// The records to delete, by reason.
+fn plan(registry: &Registry, known: &HashSet<Arc<str>>, now: Instant) -> [(&'static str, Vec<Located>); 3] {
     let (records, mut orphans, mut expired, mut rest) = (&registry.history, Vec::new(), Vec::new(), Vec::new());
     let (index, cutoff, limit) = (records.index(), records.cutoff(now), records.limits().size);
     for (uid, namespace) in &index.namespaces {
@@ -119,9 +128,9 @@ fn plan(registry: &Registry, known: &HashSet<Arc<str>>, now: Instant) -> [(&'sta
     // A tenth more than necessary, so that the next pass is not due at once.
     let is_full = rest.iter().map(|record| record.bytes).sum::<u64>() > limit;
     let excess = if is_full { over_size(rest, limit - limit / 10) } else { Vec::new() };
-    [("namespace", orphans), ("age", expired), ("size", excess)].map(|(reason, list)| {
+    [("namespace", orphans), (AGE, expired), ("size", excess)].map(|(reason, list)| {
         // The most expendable first, in case the pass is interrupted.
-        (reason, list.iter().rev().map(|record| keys::record(&record.namespace, &record.entry.uid)).collect())
+        (reason, list.iter().rev().map(|record| (record.namespace.clone(), record.entry.clone())).collect())
     })
 }
 
