@@ -7,4 +7,5 @@ mod certificates;
 mod clocks;
 mod compaction;
 mod interrupted_joins;
+mod old_results;
 mod snapshots;
