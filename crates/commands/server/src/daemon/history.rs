@@ -9,9 +9,9 @@ use pacing::duration;
 /// Shared by `dev`, `server` and `apiserver`.
 #[derive(Clone, Copy, Debug, Args)]
 pub struct HistoryFlags {
-    /// How long the record of a Job is kept after it has ended, from 1s to 3650d
-    #[arg(long, value_name = "DURATION", env = "RAFTSMAN_HISTORY_RETENTION", default_value = "30d", value_parser = retention)]
-    history_retention: Duration,
+    /// Delete the record of a Job this long after its end, from 1s to 3650d [default: keep it until its space is needed]
+    #[arg(long, value_name = "DURATION", env = "RAFTSMAN_HISTORY_RETENTION", value_parser = retention)]
+    history_retention: Option<Duration>,
     /// Size above which Job records are pruned, from 64Ki to 1Ti; at most an eighth of the store's quota is used
     #[arg(long, value_name = "SIZE", env = "RAFTSMAN_HISTORY_MAX_SIZE", default_value = "256Mi", value_parser = super::sizes::size)]
     history_max_size: u64,
@@ -38,7 +38,7 @@ mod tests {
 
     #[test]
     fn a_retention_needs_a_unit() {
-        assert_eq!(retention("30d"), Ok(Config::default().retention));
+        assert_eq!(retention("30d"), Ok(Duration::from_secs(30 * 86_400)));
         for text in ["", "30", "0s", "-1d", "3651d", "forever"] {
             assert!(retention(text).is_err(), "{text}");
         }

@@ -15,7 +15,7 @@ const DAY: i64 = 1440 * MINUTE;
 /// How long an unsealed bundle can be resumed.
 const OPEN_TIME: i64 = DAY;
 /// No result is evicted for this long, unless it is released.
-const GUARANTEED_TIME: i64 = 30 * DAY;
+pub(super) const GUARANTEED_TIME: i64 = 30 * DAY;
 /// How long an upload stays after nothing names it, unless the retention of results is shorter.
 const UNUSED_TIME: i64 = 7 * DAY;
 /// A new upload is spared for this long, so that its Job can be created.

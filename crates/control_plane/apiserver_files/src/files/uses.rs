@@ -19,6 +19,7 @@ use proto::batch_v1::{CronJob, Job};
 use proto::core_v1::{Pod, PodTemplate};
 
 use super::dependents::Dependents;
+use super::retention::GUARANTEED_TIME;
 use super::service::Namespace;
 
 /// An object that needs an upload or a Job's results.
@@ -32,7 +33,7 @@ pub(super) struct User {
 /// What would fail without the files, in rising order of importance.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Need {
-    /// The rerun of a successful Job that has been deleted. It had ended by this time, in Unix milliseconds.
+    /// The rerun of a deleted Job that has succeeded, or failed long ago. It had ended by this time, in Unix milliseconds.
     Rerun(i64),
     /// The retry of any other finished work.
     Retry,
@@ -60,9 +61,11 @@ pub(super) struct Succeeded {
     pub is_running: bool,
 }
 
-fn need_of(entry: &Entry) -> Need {
+/// A failure that has ended before `retried_since` is unlikely to be retried, and must not fill a quota for ever.
+fn need_of(entry: &Entry, retried_since: i64) -> Need {
     // Its end was rounded down to a second.
-    if entry.result == COMPLETE { Need::Rerun(entry.end.timestamp_millis() + 1000) } else { Need::Retry }
+    let end = entry.end.timestamp_millis() + 1000;
+    if entry.result == COMPLETE || end < retried_since { Need::Rerun(end) } else { Need::Retry }
 }
 
 impl Uses {
@@ -125,6 +128,9 @@ impl Uses {
 
     async fn add_history(&mut self, handles: &Handles, namespace_uid: Arc<str>) -> Result<(), StatusError> {
         let (mut templates, mut unsuccessful) = (BTreeMap::new(), Vec::new());
+        let now = handles.now().timestamp_millis();
+        let retried_since = if handles.history.has_retention() { i64::MIN } else { now - GUARANTEED_TIME };
+        let need_of = |entry: &Entry| need_of(entry, retried_since);
         for entry in handles.history.index().namespace(&namespace_uid).iter().flat_map(|all| all.records.values()) {
             if let Some(hash) = &entry.template {
                 let known = templates.entry(hash.clone()).or_insert_with(|| entry.clone());
@@ -132,7 +138,7 @@ impl Uses {
                     *known = entry.clone();
                 }
             }
-            if entry.result != COMPLETE {
+            if need_of(entry) == Need::Retry {
                 unsuccessful.push((namespace_uid.clone(), entry.clone()));
             }
         }

@@ -98,6 +98,11 @@ impl Records {
         self.config.cutoff(now)
     }
 
+    /// Whether an administrator has limited the age of records.
+    pub fn has_retention(&self) -> bool {
+        self.config.retention.is_some()
+    }
+
     /// When the pruner next deletes expired records.
     pub fn is_expiry_due(&self, oldest: Instant, now: Instant) -> bool {
         self.config.is_expiry_due(oldest, now)

@@ -22,15 +22,15 @@ const EXPIRY_DELAY_MAX: Duration = Duration::from_secs(600);
 /// The retention of Job records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Config {
-    /// How long a record is kept after its Job has ended.
-    pub retention: Duration,
+    /// How long a record is kept after its Job has ended. Without it, only the size limit prunes.
+    pub retention: Option<Duration>,
     /// The size limit in bytes. It is lowered to an eighth of the store's quota.
     pub max_size: u64,
 }
 
 impl Default for Config {
     fn default() -> Self {
-        Config { retention: Duration::from_secs(30 * 86_400), max_size: 256 << 20 }
+        Config { retention: None, max_size: 256 << 20 }
     }
 }
 
@@ -62,14 +62,14 @@ impl Config {
     }
 
     pub(super) fn cutoff(&self, now: Instant) -> Instant {
-        let retention = TimeDelta::from_std(self.retention).unwrap_or(TimeDelta::MAX);
-        now.checked_sub_signed(retention).unwrap_or(Instant::MIN_UTC)
+        let retention = self.retention.and_then(|retention| TimeDelta::from_std(retention).ok());
+        retention.and_then(|retention| now.checked_sub_signed(retention)).unwrap_or(Instant::MIN_UTC)
     }
 
     /// Expired records are deleted in batches, because each pass looks at all records.
     pub(super) fn is_expiry_due(&self, oldest: Instant, now: Instant) -> bool {
-        let delay = (self.retention / 10).min(EXPIRY_DELAY_MAX);
-        oldest < Config { retention: self.retention.saturating_add(delay), ..*self }.cutoff(now)
+        let delayed = |retention: Duration| retention.saturating_add((retention / 10).min(EXPIRY_DELAY_MAX));
+        oldest < Config { retention: self.retention.map(delayed), ..*self }.cutoff(now)
     }
 }
 
