@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use api::checkpoint::results_id_of;
 use api::status::StatusError;
-use apiserver_core::model::bundle::{Bundle, Checkpoint, Displaced, Id, split_key};
+use apiserver_core::model::bundle::{Bundle, Checkpoint, Displaced, Id, Usages, split_key};
 use apiserver_core::storage::records::Record;
 use proto::raftsman_v1::BundleIndex;
 
@@ -80,13 +80,22 @@ fn may_evict(Incoming { id, bundle: new, .. }: &Incoming<'_>, rank: Rank, victim
         Rank::Ancestor if new.is_copy() => id.is_of_task(&victim) && new.amends().is_none(),
         Rank::Collected if new.is_copy() => id == victim,
         Rank::Fresh | Rank::Earlier | Rank::Partial if new.is_copy() => false,
-        // They must keep out neither a checkpoint nor the results that replace them.
-        Rank::Collected => is_own_result || (new.checkpoint.is_some() && !new.is_collected()),
+        // They must keep out neither their task's next checkpoint nor the results that replace them.
+        Rank::Collected => is_own_result || (id.is_of_task(&victim) && !new.is_collected()),
         _ if new.checkpoint.is_some() => true,
         Rank::Fresh => false,
         Rank::Ancestor | Rank::Partial => !new.partial,
         _ => true,
     }
+}
+
+/// What another namespace can still use gives way only if that namespace has more than the writer's would.
+fn is_fair(rank: Rank, owner_uid: &str, new: &Incoming<'_>, usages: &Usages) -> bool {
+    let own = usages.of(&new.namespace.uid);
+    let other = usages.of(owner_uid);
+    rank.is_unneeded()
+        || owner_uid == new.namespace.uid
+        || (other.bytes > own.bytes + new.bundle.bytes && rank < Rank::Collected)
 }
 
 /// Whether a victim has to stay until `new` is sealed, because its task would start over if its node were lost meanwhile.
@@ -157,6 +166,8 @@ impl Files {
         needed: Amount,
     ) -> Result<Option<Vec<Candidate>>, StatusError> {
         let mut candidates = self.candidates(among, &new.namespace.uid).await?;
+        let usages = self.handles.caches.side.files.borrow().clone();
+        candidates.retain(|(rank, record)| is_fair(*rank, split_key(&record.key).0, new, &usages));
         candidates.retain(|(_, record)| new.old.is_none_or(|old| old.directory != record.value.directory));
         // A store that is full of old results is normal, so no request waits for a fresh upload while they are enough.
         if candidates.iter().any(|(rank, _)| *rank == Rank::Old) {
@@ -257,6 +268,27 @@ mod tests {
             let new =
                 Incoming { namespace: &namespace, id, bundle: &bundle, index: &BundleIndex::default(), old: None };
             assert_eq!(may_evict(&new, Rank::Current, &copy), expected, "{id} {bundle:?}");
+        }
+    }
+
+    #[test]
+    fn a_smaller_namespace_loses_only_what_it_does_not_need() {
+        let mut usages = Usages::default();
+        for (uid, bytes) in [("small", 5), ("own", 10), ("large", 50)] {
+            usages.namespaces.entry(uid.into()).or_default().bytes = bytes;
+        }
+        let namespace = Namespace { name: "lab".into(), uid: "own".into() };
+        let bundle = Bundle { bytes: 1, ..Bundle::default() };
+        let new =
+            Incoming { namespace: &namespace, id: "", bundle: &bundle, index: &BundleIndex::default(), old: None };
+        for (rank, expected) in
+            [(Rank::Old, [true; 3]), (Rank::Partial, [false, true, true]), (Rank::Collected, [false, true, false])]
+        {
+            assert_eq!(
+                ["small", "own", "large"].map(|owner| is_fair(rank, owner, &new, &usages)),
+                expected,
+                "{rank:?}"
+            );
         }
     }
 
