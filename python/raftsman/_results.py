@@ -29,7 +29,6 @@ class Results:
     def __init__(self, cli: Cli, job: Job) -> None:
         self.cli, self.job = cli, job
         self.causes = Causes(cli, job.name, job.uid, job.selector)
-        self._resumed_without_files: set[int] = set()
 
     def fetch(self, tasks: set[int], status: Event) -> dict[int, Outcome]:
         """The outcome of each call of these tasks, none of which will run again."""
@@ -46,8 +45,6 @@ class Results:
                 kind, data = records.pop(call, (None, b""))
                 if kind == journal.RETURNED:
                     outcomes[call] = load_result(data, place)
-                    if call in self._resumed_without_files:
-                        notify(journal.missing_files_warning(f"call {call}, in {place},"))
                 elif kind == journal.RAISED:
                     outcomes[call] = None, load_exception(data, place)
                 else:
@@ -84,8 +81,6 @@ class Results:
                     with contextlib.suppress(FileNotFoundError):
                         path = str(Path(directory, area, str(task), journal.FILE))
                         records.update(journal.read(path))
-                        if self.job.collects:
-                            self._resumed_without_files |= journal.resumed_without_files(path)
                         missing.remove(task)
             if not missing & expected:
                 break

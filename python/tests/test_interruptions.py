@@ -207,20 +207,6 @@ def test_threads_and_processes_get_the_directory_of_the_running_call(task, metho
     assert task.map(call, "ab") == ["0", "1"]
 
 
-@pytest.mark.parametrize(("keys", "resumed"), [("a", set()), ("ab", {0})])
-def test_resuming_without_collected_files_is_reported(task, stop, keys, resumed):
-    def call(key):
-        (checkpoint_dir() / "state").write_text(key)
-        return stop()
-
-    task.env[journal.COLLECTS] = '["out/"]'
-    task.map(call, keys)
-    assert "chunksize=1" not in task.ran.stderr
-    assert task.attempt() == [False] * len(keys)
-    assert ("chunksize=1" in task.ran.stderr) == bool(resumed)
-    assert journal.resumed_without_files(task.directory / journal.FILE) == resumed
-
-
 def test_outside_a_task_the_directory_lasts_as_long_as_the_process():
     script = "from raftsman import checkpoint_dir as get; (get() / 'state').touch(exist_ok=False); print(*get().iterdir())"
     output = subprocess.check_output([sys.executable, "-c", script], cwd=Path(raftsman.__file__).parents[1], text=True)

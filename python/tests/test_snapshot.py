@@ -9,6 +9,7 @@ import threading
 from pathlib import Path
 
 import pytest
+from raftsman import checkpoint_dir
 from raftsman._task import journal
 from test_worker import Task
 
@@ -138,6 +139,43 @@ def test_a_task_that_failed_after_its_calls_repeats_them(task, write, names):
         return os.urandom(8)
 
     assert not set(task.map(call, names)) & set(task.attempt())
+
+
+def in_two_steps(path):
+    """Call b writes 1 and saves before it fails, and writes 2 afterwards. The others write their name."""
+
+    def append(name, text):
+        with open(f"out/{path or name}", "a") as file:
+            file.write(text)
+
+    def first(name):
+        if not (state := checkpoint_dir() / "state").exists():
+            append(name, "1")
+            state.touch()
+
+    def call(name):
+        if name == "b":
+            first(name)
+        append(name, "2" if name == "b" else name)
+
+    return {"write": call, "partial": first}
+
+
+def test_a_call_resumes_only_with_its_files(task, failure):
+    _, files = task.run(failure=failure, **in_two_steps(None))
+    assert files == OWN | {"b": "12"}
+    assert ("repeating call 1" in task.log) == (failure == "kill")
+
+
+def test_a_call_that_has_written_to_a_shared_file_starts_over(task, failure):
+    assert task.run(failure=failure, **in_two_steps("rows")) == (2, {"rows": "12ac"})
+    assert "repeating call 1" in task.log
+
+
+def test_a_call_whose_kept_file_has_changed_starts_over(task):
+    kept = task.directory / journal.DIRECTORY / "unfinished/1/files/out/b"
+    assert task.run(failure="stop", between=lambda: kept.write_text("x"), **in_two_steps(None)) == (1, OWN | {"b": "12"})
+    assert "repeating call 1" in task.log
 
 
 def test_a_single_call_needs_no_snapshot(task):

@@ -22,6 +22,7 @@ if TYPE_CHECKING:
     from .progress import Progress
     from .session import Session
     from .snapshot import Snapshot
+    from .unfinished import Unfinished
 
 CALLS_FILE = f"{PREFIX}calls"
 OFFSET = Struct("<Q")
@@ -45,7 +46,9 @@ class Calls:
         self.file, self.session = open(path, "rb"), session
         self.file.seek(self.offset_at(os.path.getsize(path) - OFFSET.size))
         self.count, self.chunksize, self.table, self.is_chunksize_chosen, _ = marshal.loads(self.file.read())
+        # Only a task with several calls and `collect=` has these.
         self.snapshot: Snapshot | None = None
+        self.unfinished: Unfinished | None = None
 
     def offset_at(self, position: int) -> int:
         return int(OFFSET.unpack(os.pread(self.file.fileno(), OFFSET.size, position))[0])
@@ -143,12 +146,9 @@ class Runner:
             )
 
     def start(self, call: int) -> None:
-        note = b""
-        # Only a task with several calls and `collect=` has a snapshot.
-        if self.calls.snapshot and self.progress.has_saved(call):
-            note = journal.WITHOUT_FILES
-            print(f"raftsman: {journal.missing_files_warning(f'call {call}')}", file=sys.stderr)
-        journal.append(self.output, call, journal.STARTED, note)
+        if self.calls.unfinished:
+            self.calls.unfinished.resume(call)
+        journal.append(self.output, call, journal.STARTED)
         os.putenv(CURRENT_CALL, str(call))
         self.calls.session.call = call
         self.progress.select(call)
@@ -159,6 +159,8 @@ class Runner:
         return not self.shared[flags.STOP_SIGNAL]
 
     def record(self, call: int, kind: int, data: bytes) -> None:
+        if self.calls.unfinished and kind != journal.RETURNED:
+            self.calls.unfinished.keep(call)
         if self.calls.snapshot:
             self.calls.snapshot.update(call if kind == journal.RETURNED else None)
         self.progress.mark()

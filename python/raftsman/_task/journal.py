@@ -19,9 +19,6 @@ CRASHED = 3  # With a text that says how its process ended.
 INTERRUPTED = 4  # Its container was killed once.
 KILLED = 5  # Twice.
 
-# The data of STARTED, if the call resumes from its checkpoint without the collected files that it wrote before.
-WITHOUT_FILES = b"without files"
-
 # Call, kind, and length of the data that follows.
 HEADER = Struct("<QBQ")
 
@@ -33,7 +30,7 @@ def append(descriptor: int, call: int, kind: int, data: bytes = b"") -> None:
         written += os.writev(descriptor, [header[written:], memoryview(data)[max(0, written - HEADER.size) :]])
 
 
-def scan(path: str, only_kind: int | None = None) -> tuple[dict[int, tuple[int, int, int]], int]:
+def scan(path: str) -> tuple[dict[int, tuple[int, int, int]], int]:
     """Returns each call's kind, data offset and data length, and where the last whole record ends."""
     records, end, size = {}, 0, os.path.getsize(path)
     with open(path, "rb") as file:
@@ -41,8 +38,7 @@ def scan(path: str, only_kind: int | None = None) -> tuple[dict[int, tuple[int, 
             call, kind, length = HEADER.unpack(file.read(HEADER.size))
             if offset + length > size:
                 break
-            if only_kind is None or kind == only_kind:
-                records[call] = (kind, offset, length)
+            records[call] = (kind, offset, length)
             end = file.seek(offset + length)
     return records, end
 
@@ -52,16 +48,3 @@ def read(path: str) -> dict[int, tuple[int, bytes]]:
     with open(path, "rb") as file:
         data = file.read()
     return {call: (kind, data[at : at + length]) for call, (kind, at, length) in scan(path)[0].items()}
-
-
-def resumed_without_files(path: str) -> set[int]:
-    """The calls whose last start has WITHOUT_FILES, which is the only data that a start can have."""
-    starts, _ = scan(path, STARTED)
-    return {call for call, (_, _, length) in starts.items() if length}
-
-
-def missing_files_warning(call: str) -> str:
-    return (
-        f"warning: {call} resumed from its checkpoint_dir(), but any files that it wrote to collect= before that "
-        "were not restored; use chunksize=1 to keep them"
-    )

@@ -82,20 +82,24 @@ class Snapshot:
         if not self.exists():
             return
         with self.discarding_on_error():
-            before, self.seen = self.seen, self.scan()
-            for path, _ in before.items() - self.seen.items():
-                raise UnsafeError(f"{path} has changed")
-            new = {path: version for path, version in self.seen.items() if path not in before}
+            found = self.scan()
+            new = self.created(found)
+            self.seen = found
             if returned is not None:
                 self.add(returned, new)
             elif stray := next(filter(new.get, new), None):
                 raise UnsafeError(f"{stray} is not from a call that returned")
 
-    def check_after_exit(self) -> None:
+    def created(self, found: dict[str, Version]) -> dict[str, Version]:
+        """The entries of a scan that are new since the last update. No other may have changed."""
+        for path, _ in self.seen.items() - found.items():
+            raise UnsafeError(f"{path} has changed")
+        return {path: version for path, version in found.items() if path not in self.seen}
+
+    def catch_up(self) -> None:
         """For the supervisor, which has not seen its child's updates."""
         if self.exists():
             self.seen = {path: version for path, version, _ in self.entries()} | self.seen
-            self.update(None)
 
     def add(self, call: int, new: dict[str, Version]) -> None:
         if not any(new.values()):

@@ -58,8 +58,10 @@ def main(directory: str, namespace: dict[str, object]) -> None:
     is_restored = False
     if journal.COLLECTS in os.environ and len(own) > 1:
         from .snapshot import Snapshot
+        from .unfinished import Unfinished
 
         calls.snapshot = Snapshot(root)
+        calls.unfinished = Unfinished(calls.snapshot, task.progress)
         returned = {call for call, (kind, _, _) in task.records.items() if kind == journal.RETURNED}
         # If all calls had returned, the task has failed because of its files or exit handlers.
         if is_restored := calls.snapshot.restore(returned if len(returned) < len(own) else set()):
@@ -67,11 +69,12 @@ def main(directory: str, namespace: dict[str, object]) -> None:
         elif returned:
             print("raftsman: repeating the calls that had returned, because their files were not kept", file=sys.stderr)
     code = task.supervise(calls)
-    if code == 0 and calls.snapshot:
+    if code == 0 and calls.snapshot and calls.unfinished:
         if is_restored and not calls.snapshot.exists():
             # The restored files may be wrong by now. This continues the task in a new Pod, without them.
             code = 128 + signal.SIGKILL
         calls.snapshot.remove()
+        calls.unfinished.remove()
     if code != 128 + signal.SIGKILL:
         task.end_pass()
     os._exit(code)
@@ -180,9 +183,7 @@ class Task:
             # The rest of the container may be killed a moment later, and the next call would get the blame.
             if code == -signal.SIGKILL:
                 return failure
-            # No call can have used the files of one that was stopped.
-            if calls.snapshot and not (self.is_stopping and self.unfinished() is not None):
-                calls.snapshot.check_after_exit()
+            self.check_files(calls)
             if self.is_stopping or (call := self.unfinished()) is None:
                 break
             self.progress.mark()
@@ -195,6 +196,17 @@ class Task:
                 failure = EXIT_AFTER_KILL
         returned = sum(kind == journal.RETURNED and at > self.stale for kind, at, _ in self.records.values())
         return 0 if returned == len(self.calls) else failure
+
+    def check_files(self, calls: Calls) -> None:
+        """Follows the exit of a child."""
+        if not calls.snapshot or not calls.unfinished:
+            return
+        calls.snapshot.catch_up()
+        if (call := self.unfinished()) is not None:
+            calls.unfinished.keep(call)
+        # No call can have used the files of one that was stopped.
+        if call is None or not self.is_stopping:
+            calls.snapshot.update(None)
 
     def run_in_child(self, calls: Calls, remaining: list[int]) -> int:
         # The child's collections would otherwise touch, and so copy, every page.

@@ -173,11 +173,12 @@ def test_a_call_resumes_from_its_directory_with_its_collected_files(cluster, tra
     assert (tmp_path / "files/0/out/long").read_text() == "01"
 
 
-def test_a_call_among_several_resumes_with_a_warning_about_its_files(cluster, train, capsys):
+def test_a_call_among_several_resumes_with_its_collected_files(cluster, train, tmp_path):
     futures = cluster.executor(collect="out/").submit_many(train, ["short", "long"], chunksize=2)
     suspend_and_resume(cluster, futures[0].job)
     assert [future.result() for future in futures] == [0, 1]
-    assert re.findall(r"warning: call (\d+).*chunksize=1", capsys.readouterr().err) == ["1"]
+    cluster.run("job", "download", futures[0].job, "files")
+    assert {path.name: path.read_text() for path in tmp_path.glob("files/0/out/*")} == {"short": "0", "long": "01"}
 
 
 def limited_queue(cluster, name):
