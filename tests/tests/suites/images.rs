@@ -308,6 +308,46 @@ fn an_image_of_many_empty_files_makes_room_too() {
 }
 
 #[test]
+fn imported_images_outlast_a_full_disk_until_they_are_removed() {
+    let registry = Registry::start();
+    let mut cluster = cluster();
+    let store = cluster.data().join("agent/images");
+    let disk = tests::small_disk::SmallDisk::mount(&store, "size=16m");
+    let data = cluster.data().display().to_string();
+    let run = |args: &[&str]| {
+        let mut command = Command::new(binary("raftsman"));
+        Ran::run(command.arg("image").args(args).args(["--data-dir", &data]).env("HOME", "/nonexistent")).ok()
+    };
+    let folder = tempfile::tempdir().unwrap();
+    let layer = |text: &str| Layer::default().file("version", 0o644, text.as_bytes()).tar();
+    for version in ["old", "new"] {
+        let layout = folder.path().join(version);
+        let archive = format!("{}.tar", layout.display());
+        image::write(&layout, &[layer(version)], &json!({}));
+        image::copy(&format!("oci:{}:latest", layout.display()), &format!("docker-archive:{archive}:report:1"), &[]);
+        run(&["import", &archive]);
+    }
+    let pulled = registry.push("pulled", &[layer("old"), layer("pulled")], &json!({}));
+    run(&["pull", &pulled]);
+    assert_eq!(run(&["list"]).matches("imported").count(), 2);
+
+    disk.fill(8);
+    cluster.kill_and_restart(&["--image-root", "unused=/", "--eviction-hard", "imagefs.available<15%"]);
+    let client = cluster.client();
+    eventually(seconds(60), || {
+        let nodes = json!(client.list("nodes", "")).to_string();
+        if nodes.contains("until `raftsman image remove`") { Ok(()) } else { Err(nodes) }
+    });
+    let layers = || fs::read_dir(store.join("layers")).unwrap().count();
+    let left = run(&["list", "-o", "name"]);
+    let [tag, replaced] = left.lines().collect::<Vec<_>>()[..] else { panic!("{left}") };
+    assert!(tag.ends_with("/report:1") && replaced.contains("/report@sha256:"), "{left}");
+    eventually(seconds(30), || if layers() == 2 { Ok(()) } else { Err(format!("{} layers", layers())) });
+    run(&["remove", tag, &replaced.rsplit(':').next().unwrap()[..12]]);
+    assert_eq!(layers(), 0);
+}
+
+#[test]
 fn archives_of_both_kinds_are_taken_in() {
     let node = Node::new();
     let folder = tempfile::tempdir().unwrap();

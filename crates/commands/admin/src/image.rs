@@ -13,7 +13,7 @@ use data_dir::owner::Owner;
 use exit_code::Failure;
 use images::credentials::Keyring;
 use images::name::Name;
-use images::{Images, Listed};
+use images::{Images, Listed, Target};
 use indicatif::DecimalBytes;
 use serde_json::json;
 use server::RegistryArgs;
@@ -33,6 +33,8 @@ pub enum ImageCommand {
     #[command(after_help = "Example:\n  raftsman image pull python:3.12-slim")]
     Pull(PullArgs),
     /// Import images from a `docker save` archive or an OCI archive
+    ///
+    /// The node keeps them until `image remove`, even on a full disk.
     #[command(after_help = "Example:\n  docker save my-job:1 > my-job.tar; raftsman image import my-job.tar")]
     Import(ImportArgs),
     /// Remove images that no container uses
@@ -82,9 +84,9 @@ pub struct ImportArgs {
 pub struct RemoveArgs {
     #[command(flatten)]
     node: Node,
-    /// Names of the images to remove, as shown by `image list`
-    #[arg(required = true, value_parser = Name::parse)]
-    names: Vec<Name>,
+    /// Names or IDs of the images to remove, as shown by `image list`
+    #[arg(required = true, value_parser = Target::parse)]
+    names: Vec<Target>,
 }
 
 impl Node {
@@ -167,9 +169,9 @@ async fn run(command: ImageCommand, runtime: RuntimeBinary) -> Result<(), Failur
         ImageCommand::Remove(args) => {
             let images = args.node.open_existing(runtime)?;
             if let Some(images) = images.as_ref().filter(|_| args.names.len() > 1) {
-                let known: Vec<_> =
-                    images.list().map_err(Failure::failed)?.into_iter().flat_map(|it| it.names).collect();
-                if let Some(name) = args.names.iter().find(|name| !known.contains(&name.to_string())) {
+                let known = images.list().map_err(Failure::failed)?;
+                let is_known = |name: &Target| known.iter().any(|image| name.matches(&image.id, &image.names[..]));
+                if let Some(name) = args.names.iter().find(|name| !is_known(name)) {
                     return Err(Failure::Failed(format!("image {name} not found; nothing was removed")));
                 }
             }
@@ -204,13 +206,13 @@ fn list(args: ListArgs, runtime: RuntimeBinary) -> Result<(), Failure> {
 
 fn as_json(image: &Listed) -> serde_json::Value {
     let last_used = DateTime::<Utc>::from(image.last_used).to_rfc3339_opts(chrono::SecondsFormat::Secs, true);
-    json!({ "id": image.id, "names": image.names, "bytes": image.bytes, "lastUsed": last_used })
+    json!({ "id": image.id, "names": image.names, "bytes": image.bytes, "lastUsed": last_used, "imported": image.is_imported })
 }
 
 /// One line a tag; names by digest only where they are all there is, or in the wide form.
 fn table(images: &[Listed], wide: bool) -> String {
     const DIGITS_SHOWN: usize = 12;
-    let mut table = Table::new(&["NAME", "IMAGE ID", "SIZE", "LAST USED"]);
+    let mut table = Table::new(&["NAME", "IMAGE ID", "SIZE", "LAST USED", "SOURCE"]);
     for image in images {
         let tags = image.names.iter().filter(|name| wide || !name.contains('@'));
         let mut shown: Vec<&str> = tags.map(String::as_str).collect();
@@ -224,6 +226,7 @@ fn table(images: &[Listed], wide: bool) -> String {
                 if wide { image.id.clone() } else { id[..DIGITS_SHOWN.min(id.len())].to_owned() },
                 DecimalBytes(image.bytes).to_string(),
                 duration::human(Utc::now() - DateTime::<Utc>::from(image.last_used)),
+                if image.is_imported { "imported" } else { "pulled" }.to_owned(),
             ]);
         }
     }
@@ -255,10 +258,13 @@ mod tests {
             names: names.iter().map(ToString::to_string).collect(),
             bytes: 1_500_000,
             last_used: SystemTime::now(),
+            is_imported: names.is_empty(),
         };
         let text = table(&[image(&["a:1", "a:2", "a@sha256:1"]), image(&["b@sha256:2"]), image(&[])], false);
         let names: Vec<&str> = text.lines().skip(1).filter_map(|line| line.split(' ').next()).collect();
         assert_eq!(names, ["a:1", "a:2", "b@sha256:2", "<none>"]);
         assert!(text.contains("aaaaaaaaaaaa   1.50 MB"), "{text}");
+        let sources: Vec<&str> = text.lines().filter_map(|line| line.split_whitespace().next_back()).collect();
+        assert_eq!(sources, ["SOURCE", "pulled", "pulled", "pulled", "imported"]);
     }
 }

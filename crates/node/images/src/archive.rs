@@ -147,7 +147,8 @@ impl Images {
             }
             let stored = Stored { layers: configuration.layers().to_vec(), bytes: size };
             for name in names {
-                let meaning = Meaning { image: Digest::of(&bytes), manifest: None, readers: Readers::Everybody };
+                let meaning =
+                    Meaning { image: Digest::of(&bytes), manifest: None, readers: Readers::Everybody, imported: true };
                 if !add(&self.puller.store, &name, bytes.clone(), meaning, stored.clone()).await? {
                     return Err("a layer was removed during the import; try again".to_owned());
                 }

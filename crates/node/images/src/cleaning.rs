@@ -1,5 +1,5 @@
 //! Which images go when the disk fills: a kubelet's rule. From 85 % on, those that were not asked for the longest go first, until
-//! less than 80 % are in use. Images of running containers stay.
+//! less than 80 % are in use. Imported images and those of running containers stay.
 
 use std::time::{Duration, SystemTime};
 

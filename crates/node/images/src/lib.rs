@@ -27,6 +27,7 @@ mod pulls;
 mod registry;
 mod roots;
 mod store;
+mod target;
 mod tools;
 pub mod tree;
 mod view;
@@ -57,6 +58,7 @@ pub use registry::{Mirror, Stall, StallKind};
 use registry::{Progress, Registries};
 use roots::Roots;
 use store::Store;
+pub use target::Target;
 
 /// How often the disk is looked at.
 const LOOK_EVERY: Duration = Duration::from_secs(60);
@@ -104,6 +106,8 @@ pub struct Listed {
     pub names: Vec<String>,
     pub bytes: u64,
     pub last_used: SystemTime,
+    /// The node never removes it by itself.
+    pub is_imported: bool,
 }
 
 pub struct Images {
@@ -242,75 +246,101 @@ impl Images {
         for (image, stored) in &index.images {
             let Ok(last_used) = store.last_used(image) else { continue };
             let names = index.names_of(image).into_iter().map(str::to_owned).collect();
-            listed.push(Listed { id: image.to_string(), names, bytes: stored.bytes, last_used });
+            let is_imported = index.is_imported(image);
+            listed.push(Listed { id: image.to_string(), names, bytes: stored.bytes, last_used, is_imported });
         }
         listed.sort_by(|one, other| (one.names.is_empty(), &one.names).cmp(&(other.names.is_empty(), &other.names)));
         Ok(listed)
     }
 
-    /// Removes a name, and the image if it has no other. Blocks.
-    pub fn remove(&self, name: &Name) -> Result<(), String> {
+    /// The size of all imported images, as [`Images::list`] shows them.
+    pub fn imported_bytes(&self) -> u64 {
+        let imported = self.list().unwrap_or_default().into_iter().filter(|image| image.is_imported);
+        imported.map(|image| image.bytes).fold(0, u64::saturating_add)
+    }
+
+    /// Removes a name, and the image if it has no other. An ID removes the image with all its names. Blocks.
+    pub fn remove(&self, target: &Target) -> Result<(), String> {
         let store = &self.puller.store;
         let index = store.index().map_err(disk)?;
-        let meaning = index.names.get(&name.to_string()).ok_or_else(|| format!("image {name} not found"))?;
-        let names = index.names_of(&meaning.image);
-        let is_last = !names.iter().any(|other| *other != name.to_string() && !other.contains('@'));
-        if !is_last {
+        let is_meant = |image: &&Digest| target.matches(&image.to_string(), &index.names_of(image));
+        let meant: Vec<&Digest> = index.images.keys().filter(is_meant).collect();
+        let image = match meant[..] {
+            [] => return Err(format!("image {target} not found")),
+            [image] => image,
+            _ => {
+                return Err(format!(
+                    "several images have the ID {target}; `raftsman image list -o wide` shows all digits"
+                ));
+            }
+        };
+        if let Target::Name(name) = target
+            && index.is_held_without(image, &name.to_string())
+        {
             return store.remove_name(name).map_err(disk);
         }
-        match store.remove(&meaning.image).map_err(disk)? {
+        match store.remove(image).map_err(disk)? {
             true => Ok(()),
-            false => Err(format!("image {name} is in use by a container")),
+            false => Err(format!("image {target} is in use by a container")),
         }
     }
 
     /// Removes what nobody uses whenever the disk fills. Never ends.
     pub async fn keep_clean(self: Arc<Self>) {
         loop {
-            self.clean_up().await;
+            self.clean_up(|| false).await;
             tokio::time::sleep(LOOK_EVERY).await;
         }
     }
 
-    /// Removes what nobody uses, if the disk fills.
-    pub async fn clean_up(self: &Arc<Self>) {
+    /// Removes pulled images that nobody uses, if the disk fills, and for as long as it `is_short` by the caller's measure.
+    pub async fn clean_up(self: &Arc<Self>, is_short: impl Fn() -> bool + Send + 'static) {
         let images = self.clone();
-        let cleaned = threads::blocking(move || images.clean()).await;
+        let cleaned = threads::blocking(move || images.clean(is_short)).await;
         if let Err(error) = cleaned.expect("cleaning does not panic") {
             tracing::warn!(%error, "cannot remove unused images");
         }
     }
 
-    fn clean(&self) -> io::Result<()> {
+    fn clean(&self, is_short: impl Fn() -> bool) -> io::Result<()> {
         let store = &self.puller.store;
-        if !self.disk()?.into_iter().any(Disk::fills) {
+        let fills = self.disk()?.into_iter().any(Disk::fills);
+        if !fills {
             self.is_full.store(false, Ordering::Relaxed);
+        }
+        let needs_room = || io::Result::Ok((fills && !self.disk()?.into_iter().all(Disk::has_room)) || is_short());
+        if !needs_room()? {
             return Ok(());
         }
         let index = store.index()?;
         // Of one without a file a crash has left the name.
         let last_used = |image: &Digest| store.last_used(image).unwrap_or(SystemTime::UNIX_EPOCH);
-        let images = index.images.keys().map(|image| (image.clone(), last_used(image))).collect();
+        let pulled = index.images.keys().filter(|image| !store.is_pinned(&index, image));
+        let images = pulled.map(|image| (image.clone(), last_used(image))).collect();
         for waste in cleaning::order(store.loose_layers()?, images, SystemTime::now()) {
-            if self.disk()?.into_iter().all(Disk::has_room) {
+            if !needs_room()? {
                 return Ok(());
             }
             match waste {
                 Waste::Layer(layer) => store.remove_layer(&layer)?,
                 Waste::Image(image) => {
-                    if store.remove(&image)? {
+                    if store.collect(&image)? {
                         tracing::info!(%image, names = ?index.names_of(&image), "removed an unused image to free space");
                     }
                 }
             }
         }
         let [bytes, files] = self.disk()?;
-        if (!bytes.has_room() || !files.has_room()) && !self.is_full.swap(true, Ordering::Relaxed) {
-            let (bytes, files) = (bytes.percent(), files.percent());
+        if fills && (!bytes.has_room() || !files.has_room()) && !self.is_full.swap(true, Ordering::Relaxed) {
+            let imports = match self.imported_bytes() {
+                0 => String::new(),
+                bytes => format!("; {bytes} bytes of imported images stay until `raftsman image remove`"),
+            };
             tracing::warn!(
-                bytes,
-                files,
-                "the disk is nearly full and no unused image is left to remove; bytes and files show usage in percent"
+                bytes = bytes.percent(),
+                files = files.percent(),
+                "the disk is nearly full and no unused pulled image is left to remove{imports}; bytes and files show usage \
+                 in percent"
             );
         }
         Ok(())

@@ -99,7 +99,7 @@ impl Puller {
                 |(layer, sent): (&Digest, &Descriptor)| self.fetch(repository, &share, layer.clone(), sent.clone());
             stream::iter(layers.map(Ok)).try_for_each_concurrent(LAYERS_AT_ONCE, fetch).await?;
             let readers = Readers::with(repository.pod_login().as_ref());
-            let meaning = Meaning { image: image.clone(), manifest: Some(digest.clone()), readers };
+            let meaning = Meaning { image: image.clone(), manifest: Some(digest.clone()), readers, imported: false };
             let stored = Stored { layers: configuration.layers().to_vec(), bytes: size };
             if add(&self.store, name, bytes.clone(), meaning, stored).await? {
                 return Ok((image, size));

@@ -151,9 +151,23 @@ impl Store {
 
     /// Forgets an image, and removes the layers that no other image has. `false`: a container uses it. Blocks.
     pub fn remove(&self, image: &Digest) -> io::Result<bool> {
+        self.remove_unless(image, |_| false)
+    }
+
+    /// The same for the collector. `false` also if the image is imported, which another process may just have done. Blocks.
+    pub fn collect(&self, image: &Digest) -> io::Result<bool> {
+        self.remove_unless(image, |index| self.is_pinned(index, image))
+    }
+
+    /// Whether only `image remove` may take the image. Without its file, a crash has interrupted just that.
+    pub fn is_pinned(&self, index: &Index, image: &Digest) -> bool {
+        index.is_imported(image) && self.has_image(image)
+    }
+
+    fn remove_unless(&self, image: &Digest, stays: impl FnOnce(&Index) -> bool) -> io::Result<bool> {
         let grave = self.draft()?;
         let (layers, _) = self.change(|index| {
-            if !self.bury(image, &grave.path().join("image"))? {
+            if stays(&*index) || !self.bury(image, &grave.path().join("image"))? {
                 return Ok(None);
             }
             tree::remove(&self.top(image))?;
@@ -199,7 +213,7 @@ impl Store {
         Ok(())
     }
 
-    /// Removes one name. The image stays for who runs it, and goes when the disk fills.
+    /// Removes one name. The image stays under its others.
     pub fn remove_name(&self, name: &Name) -> io::Result<()> {
         self.change(|index| {
             index.names.remove(&name.to_string());

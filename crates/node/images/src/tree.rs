@@ -130,6 +130,11 @@ pub fn exceeds(folder: &Path, bytes: u64) -> bool {
 /// Counts until there are more than `enough` bytes, and leaves out what is mounted in the folder. Who goes deeper than a path can tell
 /// has something to hide, and counts as one that uses more.
 pub fn size(folder: &Path, enough: u64) -> Size {
+    visit(folder, enough, |_| {})
+}
+
+/// Like [`size`], and shows each file that it counts to `seen`.
+pub fn visit(folder: &Path, enough: u64, mut seen: impl FnMut(&fs::Metadata)) -> Size {
     let mut linked = HashSet::new();
     let mut size = Size::default();
     for entry in WalkDir::new(folder).min_depth(1).same_file_system(true) {
@@ -144,6 +149,7 @@ pub fn size(folder: &Path, enough: u64) -> Size {
         if !about.is_dir() && about.nlink() > 1 && !linked.insert((about.dev(), about.ino())) {
             continue;
         }
+        seen(&about);
         size.bytes += about.blocks() * 512;
         size.files += 1;
         if size.bytes > enough {
