@@ -13,7 +13,7 @@ use proto::storage_v1::StorageClass;
 
 use super::backend::{LOCAL_DRIVER, NODE_ATTRIBUTE, PATH_ATTRIBUTE, SHARED_DRIVER};
 use super::binding::{Binding, bind};
-use super::fields::{BLOCK, DELETE, FILESYSTEM, claim_class, claim_modes, request, sized};
+use super::fields::{BLOCK, DELETE, FILESYSTEM, RETAIN, claim_class, claim_modes, request, sized};
 use crate::meta::Object;
 
 pub const LOCAL_PROVISIONER: &str = "raftsman.io/local";
@@ -30,6 +30,8 @@ pub const DEFAULT_CLASS: &str = "storageclass.kubernetes.io/is-default-class";
 const BETA_DEFAULT_CLASS: &str = "storageclass.beta.kubernetes.io/is-default-class";
 /// Set to `true`, this annotation gives a class the claims whose own class is missing or has another provisioner.
 pub const FALLBACK_CLASS: &str = "raftsman.io/is-fallback-class";
+/// Set to `true`, this annotation lets a local class put lasting volumes on any temporary node.
+pub const ALLOW_TEMPORARY_NODES: &str = "raftsman.io/allow-temporary-nodes";
 
 const PROVISIONED_BY: &str = "pv.kubernetes.io/provisioned-by";
 const SELECTED_NODE: &str = "volume.kubernetes.io/selected-node";
@@ -138,6 +140,15 @@ pub fn policy<'a>(
     Policy { waits_for_consumer: mode == Some(WAIT_FOR_FIRST_CONSUMER), provisioner }
 }
 
+/// Why a new volume does not go on a node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Unsuitable {
+    /// The node is outside the class's `allowedTopologies`.
+    Topology,
+    /// The node may never return, and would have the only copy of data that outlives its Pod.
+    TemporaryNode,
+}
+
 /// A class with one of Raftsman's provisioners.
 #[derive(Clone, Copy, Debug)]
 pub struct Provisioner<'a> {
@@ -162,13 +173,32 @@ impl<'a> Provisioner<'a> {
         self.class.provisioner == LOCAL_PROVISIONER
     }
 
-    /// Whether the class's `allowedTopologies` include a node with these labels.
-    pub fn allows(self, labels: &Labels) -> bool {
-        let holds = |it: &TopologySelectorLabelRequirement| labels.get(&it.key).is_some_and(|v| it.values.contains(v));
-        let matches = |term: &TopologySelectorTerm| {
-            !term.match_label_expressions.is_empty() && term.match_label_expressions.iter().all(holds)
+    /// Whether the claim's volume may be provisioned for a node with these labels.
+    ///
+    /// # Errors
+    /// Why not.
+    pub fn check_node(
+        self,
+        claim: &PersistentVolumeClaim,
+        labels: &Labels,
+        is_temporary: bool,
+    ) -> Result<(), Unsuitable> {
+        let holds = |rule: &TopologySelectorLabelRequirement| {
+            labels.get(&rule.key).is_some_and(|value| rule.values.contains(value))
         };
-        self.class.allowed_topologies.is_empty() || self.class.allowed_topologies.iter().any(matches)
+        let terms = self.class.allowed_topologies.iter().map(|term| &term.match_label_expressions);
+        let mut matching = terms.filter(|rules| !rules.is_empty() && rules.iter().all(holds)).peekable();
+        if !self.class.allowed_topologies.is_empty() && matching.peek().is_none() {
+            return Err(Unsuitable::Topology);
+        }
+        if !is_temporary || !self.is_local() || self.class.annotation(ALLOW_TEMPORARY_NODES) == Some("true") {
+            return Ok(());
+        }
+        // A zone or a rack says nothing about the temporary nodes that happen to be in it.
+        let is_named = matching.flatten().any(|rule| rule.key == HOSTNAME_LABEL);
+        let ends_with_pod = claim.controller().is_some_and(|owner| owner.kind == "Pod")
+            && self.class.reclaim_policy.as_deref() != Some(RETAIN);
+        if is_named || ends_with_pod { Ok(()) } else { Err(Unsuitable::TemporaryNode) }
     }
 
     /// What the claim's author should know about the volume that it gets.

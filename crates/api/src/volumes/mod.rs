@@ -24,8 +24,9 @@ pub use binding::{
     BIND_COMPLETED, Binding, Mismatch, best_match, bind, check_match, is_bound, is_free, is_reserved_for,
 };
 pub use class::{
-    DEFAULT_CLASS, FALLBACK_CLASS, IMMEDIATE, LOCAL_PROVISIONER, NO_PROVISIONER, Obstacle, PATH_PARAMETER, Policy,
-    Provisioner, SHARED_PROVISIONER, WAIT_FOR_FIRST_CONSUMER, default_class, effective_class, is_default, policy,
+    ALLOW_TEMPORARY_NODES, DEFAULT_CLASS, FALLBACK_CLASS, IMMEDIATE, LOCAL_PROVISIONER, NO_PROVISIONER, Obstacle,
+    PATH_PARAMETER, Policy, Provisioner, SHARED_PROVISIONER, Unsuitable, WAIT_FOR_FIRST_CONSUMER, default_class,
+    effective_class, is_default, policy,
 };
 pub use fields::*;
 

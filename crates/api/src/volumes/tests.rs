@@ -95,6 +95,33 @@ fn the_fallback_class_serves_only_classes_without_a_backend() {
 }
 
 #[test]
+fn a_lasting_local_volume_goes_on_a_temporary_node_only_if_its_class_says_so() {
+    let hostname = "kubernetes.io/hostname";
+    let labels: std::collections::BTreeMap<String, String> =
+        [(hostname.to_owned(), "spot".to_owned()), ("zone".to_owned(), "a".to_owned())].into();
+    let only = |key: &str, value: &str| json!({"allowedTopologies": [{"matchLabelExpressions": [{"key": key, "values": [value]}]}]});
+    let refused = Err(Unsuitable::TemporaryNode);
+    for (settings, owner, is_temporary, expected) in [
+        (json!({}), None, false, Ok(())),
+        (json!({}), None, true, refused),
+        (json!({}), Some("Job"), true, refused),
+        (json!({}), Some("Pod"), true, Ok(())),
+        (json!({"reclaimPolicy": "Retain"}), Some("Pod"), true, refused),
+        (json!({"provisioner": SHARED_PROVISIONER}), None, true, Ok(())),
+        (only(hostname, "spot"), None, true, Ok(())),
+        (only(hostname, "other"), None, true, Err(Unsuitable::Topology)),
+        (only("zone", "a"), None, true, refused),
+        (json!({"metadata": {"annotations": {ALLOW_TEMPORARY_NODES: "true"}}}), None, true, Ok(())),
+    ] {
+        let class: StorageClass = object(&merged(json!({"provisioner": LOCAL_PROVISIONER}), &settings));
+        let owners: Vec<Value> = owner.iter().map(|kind| json!({"kind": kind, "controller": true})).collect();
+        let claim: PersistentVolumeClaim = object(&json!({"metadata": {"ownerReferences": owners}, "spec": {}}));
+        let checked = Provisioner::of(&class).unwrap().check_node(&claim, &labels, is_temporary);
+        assert_eq!(checked, expected, "{settings} {owner:?}");
+    }
+}
+
+#[test]
 fn provisioned_volumes_are_valid_and_name_their_backend() {
     let long = "n.".repeat(40) + "n";
     for (provisioner, expected) in [

@@ -11,6 +11,7 @@ use crate::job_gang;
 use crate::job_state::JobState;
 use crate::meta::Object;
 use crate::quantity::Quantity;
+use crate::volumes::ALLOW_TEMPORARY_NODES;
 
 /// Remedies that are offered for a Pod that nodes refuse for different reasons.
 const STEPS_MAX: usize = 3;
@@ -92,6 +93,8 @@ fn volumes(job: &Job, why: &Diagnosis) -> Option<String> {
         )
     } else if why.has(ClaimsApart) {
         format!("Copy the data into claims on one node, or into claims of a shared storage class, {RESUBMIT}.")
+    } else if why.has(TemporaryNode) && why.has(ClaimUnusable) {
+        permanent_node("Add a permanent node")
     } else if let Some(node) = why.name(VolumeNodeCordoned) {
         format!("The Pod must run where its volume is: {}.", Command::new("raftsman node uncordon").arg(node))
     } else if why.has(QuotaExceeded) {
@@ -113,8 +116,17 @@ fn volumes(job: &Job, why: &Diagnosis) -> Option<String> {
     })
 }
 
+/// The remedies for a claim whose local volume must not go on a temporary node, after the `first`.
+fn permanent_node(first: &str) -> String {
+    let annotate = Command::new("kubectl annotate storageclass CLASS").arg(format!("{ALLOW_TEMPORARY_NODES}=true"));
+    format!(
+        "{first} (an agent without --temporary), or use a claim of a shared storage class. If the data may be lost with \
+         its node: {annotate}."
+    )
+}
+
 /// The scheduler reports each node's first objection. Those of the nodes that came closest to fitting are first here.
-fn node_steps(job: &Job, why: &Diagnosis) -> [Option<String>; 11] {
+fn node_steps(job: &Job, why: &Diagnosis) -> [Option<String>; 12] {
     let scarcest = why.all(Insufficient).max_by_key(|cause| cause.count);
     let troubled = TROUBLES.iter().filter_map(|trouble| why.count(trouble.cause)).fold(0, i64::saturating_add);
     let trouble = TROUBLES.iter().filter(|it| why.has(it.cause)).max_by_key(|trouble| why.count(trouble.cause));
@@ -129,6 +141,7 @@ fn node_steps(job: &Job, why: &Diagnosis) -> [Option<String>; 11] {
     let needs_repair = has_match && why.has(IncompleteGang);
     [
         trouble.filter(|_| needs_repair).map(str::to_owned),
+        why.has(TemporaryNode).then(|| permanent_node("Its new volume needs a permanent node. Add one")),
         why.has(AvoidedNode).then(|| {
             let mut shared = job.status.iter().flat_map(|status| &status.avoidance).flat_map(|memory| &memory.shared);
             if shared.any(|node| node.excluded) {
@@ -277,6 +290,8 @@ pub(super) fn container(job: &Job, why: &Diagnosis) -> String {
         "Add the key to the Secret or ConfigMap.".to_owned()
     } else if why.has(RootlessUser) {
         "Submit the Job again with --user 0:0, or for a node whose agent runs as root.".to_owned()
+    } else if why.has(TemporaryNode) {
+        permanent_node("Submit the Job again for a permanent node")
     } else if why.has(MountPath) {
         format!("The Pod starts when that path is usable in the volume. Otherwise correct the mount {RESUBMIT}.")
     } else if why.has(FetchingFiles) {

@@ -125,6 +125,19 @@ fn the_remedy_is_for_the_scarcest_resource_and_for_the_cause_of_a_taint() {
 }
 
 #[test]
+fn a_volume_that_needs_a_permanent_node_has_a_remedy_on_every_path() {
+    for (reason, causes) in [
+        ("Unschedulable", json!([{"type": "TemporaryNode", "count": 2}])),
+        ("Unschedulable", json!([{"type": "ClaimUnusable", "name": "data"}, {"type": "TemporaryNode", "count": 2}])),
+        ("FailedMount", json!([{"type": "TemporaryNode", "count": 1}])),
+    ] {
+        let status = json!({"active": 1, "waiting": {"reason": reason, "message": "m", "causes": causes, "pods": 1}});
+        let step = of(&job(json!({}), status), NOW).next_step;
+        assert!(step.contains("permanent node") && step.contains("allow-temporary-nodes=true`"), "{step}");
+    }
+}
+
+#[test]
 fn text_that_another_controller_wrote_is_made_printable() {
     let hostile = "\x1b[2J\n".repeat(200);
     let failures = json!([{"reason": hostile, "message": hostile, "lastPod": hostile, "pods": 1}]);

@@ -108,7 +108,7 @@ pub fn checked_message(refusal: &crate::pass::Refusal) -> &str {
     // The text does not tell these apart.
     let alike = [CauseType::VolumeUnavailable, CauseType::ClaimUnusable];
     let types = |why: &Diagnosis| {
-        let unread = [CauseType::IncompleteGang, CauseType::AgentOutdated];
+        let unread = [CauseType::IncompleteGang, CauseType::AgentOutdated, CauseType::TemporaryNode];
         let all = CauseType::ALL.iter().filter(|it| !unread.contains(it) && !alike.contains(it));
         (Vec::from_iter(all.filter(|it| why.has(**it))), why.has_any(&alike))
     };

@@ -11,10 +11,10 @@ use std::time::Duration;
 use api::kind::Kind;
 use api::meta::{self, Object, object_reference};
 use api::proto::core_v1::{Node, PersistentVolume, PersistentVolumeClaim};
-use api::taint;
-use api::volumes::{self, BIND_COMPLETED, Binding, CLAIM_PROTECTION, Obstacle, Provisioner};
+use api::volumes::{self, BIND_COMPLETED, Binding, CLAIM_PROTECTION, Obstacle, Provisioner, Unsuitable};
+use api::{maintenance, taint};
 
-use super::observe::{World, can_serve};
+use super::observe::{World, can_serve, has_reported};
 use super::release;
 use crate::runtime::plan::{EventDraft, Plan, Precondition, Write};
 
@@ -93,7 +93,7 @@ fn find_volume(claim: &PersistentVolumeClaim, world: &impl World) -> Plan {
     }
     let has_match = || volumes::best_match(claim, candidates.iter().map(Arc::as_ref)).is_some();
     match policy.provisioner {
-        Ok(provisioner) if is_due => provision(claim, provisioner, consumer, world),
+        Ok(provisioner) if is_due => provision(claim, provisioner, world),
         Err(obstacle @ (Obstacle::NoClass | Obstacle::NoDefaultClass)) => {
             wait(EventDraft::normal(object_reference(claim), "FailedBinding", obstacle.to_string()))
         }
@@ -105,42 +105,52 @@ fn find_volume(claim: &PersistentVolumeClaim, world: &impl World) -> Plan {
     }
 }
 
-fn provision(
-    claim: &PersistentVolumeClaim,
-    provisioner: Provisioner<'_>,
-    consumer: Option<Arc<Node>>,
-    world: &impl World,
-) -> Plan {
+fn provision(claim: &PersistentVolumeClaim, provisioner: Provisioner<'_>, world: &impl World) -> Plan {
     if !provisioner.is_local() {
         return commit(provisioner.provision(claim, "", &Default::default()));
     }
+    let check =
+        |node: &Node| provisioner.check_node(claim, &node.meta().labels, maintenance::expires_after(node).is_some());
+    let consumers: Vec<Arc<Node>> = world.users(claim).iter().filter_map(|pod| world.node(&pod.node)).collect();
+    let nodes = if consumers.is_empty() { open_nodes(claim, world) } else { consumers.clone() };
+    // Only its agent's first report tells whether a node that has joined is temporary.
+    if let Some(node) = nodes.iter().find(|node| has_reported(node) && check(node).is_ok()) {
+        return commit(provisioner.provision(claim, node.name(), &node.meta().labels));
+    }
     let class = provisioner.class.name();
-    let problem = match consumer.or_else(|| pick_node(claim, provisioner, &world.nodes())) {
-        Some(node) if provisioner.allows(&node.meta().labels) => {
-            return commit(provisioner.provision(claim, node.name(), &node.meta().labels));
+    let remedy = format!(
+        "use a permanent node or a shared storage class, or name the node in the allowedTopologies of storage class {class}"
+    );
+    let problem = match consumers.first().map(|node| (node.name(), check(node))) {
+        Some((node, Ok(()))) => format!("its Pod is on node {node}, whose agent has not reported yet"),
+        Some((node, Err(Unsuitable::Topology))) => {
+            format!("its Pod is on node {node}, outside the allowedTopologies of storage class {class}")
         }
-        Some(node) => {
-            format!("its Pod is on node {}, outside the allowedTopologies of storage class {class}", node.name())
+        Some((node, Err(Unsuitable::TemporaryNode))) => {
+            format!("its Pod is on the temporary node {node}, which gets no lasting local volume; {remedy}")
         }
-        None => {
-            format!(
-                "no ready, schedulable node with an up-to-date agent can hold a volume of storage class {class}; \
-                 see `kubectl get nodes`"
-            )
+        None if nodes.iter().any(|node| check(node) == Err(Unsuitable::TemporaryNode)) => {
+            format!("only temporary nodes are available, which get no lasting local volume; {remedy}")
         }
+        None => format!(
+            "no ready, schedulable node with an up-to-date agent can hold a volume of storage class {class}; \
+             see `kubectl get nodes`"
+        ),
     };
     wait(warning(claim, "ProvisioningFailed", problem))
 }
 
-/// The node for a local volume that has no Pod yet: an untainted one if possible, spread by rendezvous hashing.
-fn pick_node(claim: &PersistentVolumeClaim, provisioner: Provisioner<'_>, nodes: &[Arc<Node>]) -> Option<Arc<Node>> {
-    let is_open = |node: &Node| can_serve(node) && node.spec.as_ref().is_none_or(|spec| !spec.unschedulable);
-    let rank = |node: &&Arc<Node>| {
+/// The nodes for a local volume that has no Pod yet: untainted ones first, spread by rendezvous hashing.
+fn open_nodes(claim: &PersistentVolumeClaim, world: &impl World) -> Vec<Arc<Node>> {
+    let mut nodes = world.nodes();
+    nodes.retain(|node| can_serve(node) && node.spec.as_ref().is_none_or(|spec| !spec.unschedulable));
+    nodes.sort_by_cached_key(|node| {
         let mut hasher = DefaultHasher::new();
         (claim.uid(), node.name()).hash(&mut hasher);
-        (node.spec.as_ref().is_none_or(|spec| taint::first_untolerated(&spec.taints, &[]).is_none()), hasher.finish())
-    };
-    nodes.iter().filter(|node| is_open(node) && provisioner.allows(&node.meta().labels)).max_by_key(rank).cloned()
+        let is_untainted = node.spec.as_ref().is_none_or(|spec| taint::first_untolerated(&spec.taints, &[]).is_none());
+        std::cmp::Reverse((is_untainted, hasher.finish()))
+    });
+    nodes
 }
 
 fn commit(binding: Binding) -> Plan {

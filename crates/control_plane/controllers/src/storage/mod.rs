@@ -228,7 +228,9 @@ fn on_grant_change(informers: &Informers, changed: impl Fn(&str) + Send + Sync +
 fn on_node_change(informers: &Informers, changed: impl Fn() + Send + Sync + 'static) {
     informers.nodes.on_change(move |delta| {
         let summary = |node: &Arc<Node>| {
-            (observe::is_ready(node), observe::can_serve(node), node.spec.clone(), node.meta().labels.clone())
+            let is_temporary = api::maintenance::expires_after(node).is_some();
+            let state = [observe::is_ready(node), observe::can_serve(node), observe::has_reported(node), is_temporary];
+            (state, node.spec.clone(), node.meta().labels.clone())
         };
         if delta.old.as_ref().map(summary) != delta.new.as_ref().map(summary) {
             changed();

@@ -52,6 +52,11 @@ pub fn is_ready(node: &Node) -> bool {
     node.status.as_ref().is_some_and(|status| condition::is_true(&status.conditions, "Ready"))
 }
 
+/// Whether the node's agent has ever written its status.
+pub fn has_reported(node: &Node) -> bool {
+    is_ready(node) || node.status.as_ref().is_some_and(|status| !status.capacity.is_empty())
+}
+
 /// Whether the node can be given a volume to create or to delete.
 pub fn can_serve(node: &Node) -> bool {
     is_ready(node) && !node_features::is_outdated(node)

@@ -64,6 +64,40 @@ fn a_local_claim_waits_for_a_pod_and_is_provisioned_on_its_node() {
 }
 
 #[test]
+fn a_pod_that_names_a_temporary_node_gets_only_an_ephemeral_volume_there() {
+    let mut store = Store::new();
+    store.make_temporary("n2");
+    store.add_claim("c", READ_WRITE_ONCE, 1, LOCAL);
+    store.add_pod("p", "n2", "c");
+    let spec = format!("'accessModes':['ReadWriteOnce'],'resources':{{'requests':{{'storage':'1Gi'}}}}{LOCAL}");
+    store.add_pod_with("scratch", "n2", &format!("'ephemeral':{{'volumeClaimTemplate':{{'spec':{{{spec}}}}}}}"));
+    assert_eq!(claim(&mut store).0, "Pending");
+    assert_event(&store, "its Pod is on the temporary node n2");
+    assert_eq!(volumes::claim_phase(&store.claims["ns/scratch-v"]), "Bound");
+    store.add_pod("q", "n1", "c");
+    let (_, name) = claim(&mut store);
+    assert!(matches!(volumes::backend(&store.volumes[&name]), Ok(Backend::Local { node: "n1", .. })));
+}
+
+#[test]
+fn an_immediate_claim_waits_for_a_permanent_node_whichever_it_selects() {
+    let mut store = Store::new();
+    store.make_temporary("n1");
+    store.make_temporary("n2");
+    store.add_class("'metadata':{'name':'now'},'provisioner':'raftsman.io/local'");
+    store.add_claim("c", READ_WRITE_ONCE, 1, ",'storageClassName':'now'");
+    store.edit_claim("c", |claim| {
+        let annotations = &mut claim.metadata.as_mut().unwrap().annotations;
+        annotations.insert("volume.kubernetes.io/selected-node".to_owned(), "n1".to_owned());
+    });
+    assert_eq!(claim(&mut store).0, "Pending");
+    assert_event(&store, "only temporary nodes are available");
+    store.add_node("n3");
+    let (_, name) = claim(&mut store);
+    assert!(matches!(volumes::backend(&store.volumes[&name]), Ok(Backend::Local { node: "n3", .. })));
+}
+
+#[test]
 fn a_claim_without_a_class_gets_a_default_that_is_created_later() {
     let mut store = Store::new();
     store.add_claim("c", READ_WRITE_ONCE, 1, "");

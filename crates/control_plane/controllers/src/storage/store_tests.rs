@@ -130,6 +130,10 @@ impl Store {
         node.status.get_or_insert_default().node_info.get_or_insert_default().kubelet_version = "v1.36.0".into();
     }
 
+    pub fn make_temporary(&mut self, name: &str) {
+        Arc::make_mut(self.nodes.get_mut(name).unwrap()).status.get_or_insert_default().expire_after_seconds = 900;
+    }
+
     pub fn add_class(&mut self, fields: &str) {
         let revision = self.next();
         create(&mut self.classes, parse(&format!("{{{fields}}}")), revision);

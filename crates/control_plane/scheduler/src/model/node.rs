@@ -24,6 +24,8 @@ pub struct Offer {
     pub cordon_start: Option<DateTime<Utc>>,
     /// Its condition `Ready` is false or unknown, so its Pods may not stop when they are deleted.
     pub is_unready: bool,
+    /// It may never return, like a spot instance.
+    pub is_temporary: bool,
     pub allocatable: Resources,
     /// Devices that an outdated CDI spec keeps out of `allocatable`.
     pub unusable_devices: Vec<NodeDevice>,
@@ -61,6 +63,7 @@ impl Offer {
             is_unready: status
                 .and_then(|it| api::condition::find(&it.conditions, "Ready"))
                 .is_some_and(|it| it.status != "True"),
+            is_temporary: api::maintenance::expires_after(node).is_some(),
             allocatable: amounts.map(Resources::from_list).unwrap_or_default(),
             unusable_devices: api::devices::unusable(node).cloned().collect(),
             withdrawn_devices: withdrawn.map(|device| device.name.clone()).collect(),

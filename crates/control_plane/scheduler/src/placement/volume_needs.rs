@@ -11,7 +11,7 @@ use api::cause::{CauseType, Diagnosis};
 use api::meta::Object;
 use api::placement::{CLAIM_AWAITED, CLAIMS_APART, CORDONED};
 use api::proto::core_v1::{PersistentVolume, PersistentVolumeClaim};
-use api::volumes::{self, Backend, Binding, Provisioner, Sharing};
+use api::volumes::{self, Backend, Binding, Provisioner, Sharing, Unsuitable};
 
 use crate::model::class::ClaimUse;
 use crate::model::node::Offer;
@@ -28,6 +28,8 @@ const UNBOUND: &str = "pod has unbound immediate PersistentVolumeClaims";
 const AFFINITY: Reason =
     Reason::new(CauseType::VolumeAffinity, "node(s) didn't match PersistentVolume's node affinity");
 const NO_VOLUME: &str = "node(s) didn't find available persistent volumes to bind";
+const TEMPORARY: Reason =
+    Reason::new(CauseType::TemporaryNode, "node(s) were temporary and get no lasting local volume");
 const ONE_NODE: Reason = Reason::new(
     CauseType::ClaimInUse,
     "node(s) unavailable due to PersistentVolumeClaim with ReadWriteOnce access mode already in-use on another node",
@@ -79,7 +81,7 @@ impl<'a> VolumeNeeds<'a> {
         for used in claims {
             let claim = usable_claim(used, storage)?;
             if volumes::volume_name(claim).is_empty() {
-                needs.unbound.push(unbound(claim, storage)?);
+                needs.unbound.push(unbound(claim, cluster)?);
             } else {
                 let volume = bound_volume(claim, cluster)?;
                 let has_affinity = volume.spec.as_ref().is_some_and(|spec| spec.node_affinity.is_some());
@@ -107,13 +109,13 @@ impl<'a> VolumeNeeds<'a> {
                 return Some(ONE_NODE);
             }
         }
-        self.choose(name, offer).is_none().then_some(Reason::new(CauseType::VolumeUnavailable, NO_VOLUME))
+        self.choose(name, offer).err()
     }
 
     /// Whether the node could serve the claims if no other Pod used them.
     pub fn are_reachable(&self, name: &str, offer: &Offer) -> bool {
         self.pinned.iter().all(|volume| volumes::admits_named(volume, name, &offer.labels))
-            && self.choose(name, offer).is_some()
+            && self.choose(name, offer).is_ok()
     }
 
     /// Sentences that name the nodes to which the claims confine the Pod.
@@ -149,8 +151,8 @@ impl<'a> VolumeNeeds<'a> {
         bindings.collect()
     }
 
-    /// One choice for each unbound claim, or `None` if the node cannot serve all of them.
-    fn choose(&self, name: &str, offer: &Offer) -> Option<Vec<Choice<'a>>> {
+    /// One choice for each unbound claim, or why the node cannot serve all of them.
+    fn choose(&self, name: &str, offer: &Offer) -> Result<Vec<Choice<'a>>, Reason> {
         let mut choices: Vec<Choice<'a>> = Vec::new();
         for unbound in &self.unbound {
             let is_chosen = |volume: &PersistentVolume| {
@@ -161,11 +163,25 @@ impl<'a> VolumeNeeds<'a> {
             let reachable = unbound.matches.iter().copied();
             let reachable =
                 reachable.filter(|volume| volumes::admits_named(volume, name, &offer.labels) && !is_chosen(volume));
-            let existing = volumes::best_match(unbound.claim, reachable).map(Choice::Existing);
-            let new = unbound.provisioner.filter(|provisioner| provisioner.allows(&offer.labels)).map(Choice::New);
-            choices.push(existing.or(new)?);
+            let choice = match volumes::best_match(unbound.claim, reachable) {
+                Some(volume) => Choice::Existing(volume),
+                None => Choice::New(unbound.provisioner_for(offer)?),
+            };
+            choices.push(choice);
         }
-        Some(choices)
+        Ok(choices)
+    }
+}
+
+impl<'a> Unbound<'a> {
+    fn provisioner_for(&self, offer: &Offer) -> Result<Provisioner<'a>, Reason> {
+        let unavailable = || Reason::new(CauseType::VolumeUnavailable, NO_VOLUME);
+        let provisioner = self.provisioner.ok_or_else(unavailable)?;
+        match provisioner.check_node(self.claim, &offer.labels, offer.is_temporary) {
+            Ok(()) => Ok(provisioner),
+            Err(Unsuitable::Topology) => Err(unavailable()),
+            Err(Unsuitable::TemporaryNode) => Err(TEMPORARY),
+        }
     }
 }
 
@@ -207,7 +223,8 @@ fn usable_claim<'a>(used: &ClaimUse, storage: &'a Storage) -> Result<&'a Persist
     Err(Blocked::Because(Diagnosis::new(problem, cause.named(name))))
 }
 
-fn unbound<'a>(claim: &'a PersistentVolumeClaim, storage: &'a Storage) -> Result<Unbound<'a>, Blocked> {
+fn unbound<'a>(claim: &'a PersistentVolumeClaim, cluster: &'a Cluster) -> Result<Unbound<'a>, Blocked> {
+    let storage = cluster.storage();
     let matches: Vec<_> =
         storage.unbound_volumes().filter(|volume| volumes::check_match(volume, claim).is_ok()).collect();
     let policy = storage.policy(claim);
@@ -225,9 +242,31 @@ fn unbound<'a>(claim: &'a PersistentVolumeClaim, storage: &'a Storage) -> Result
                 _ => Blocked::unusable(claim.name(), problem),
             })
         }
+        Ok(provisioner) if is_immediate && matches.is_empty() => {
+            Err(lacks_permanent_node(claim, provisioner, cluster).unwrap_or_else(|| unbound_immediate(claim, storage)))
+        }
         _ if is_immediate => Err(unbound_immediate(claim, storage)),
         provisioner => Ok(Unbound { claim, matches, provisioner: provisioner.ok() }),
     }
+}
+
+/// For a claim that the volume controller provisions: set if only temporary nodes could hold its volume.
+fn lacks_permanent_node(
+    claim: &PersistentVolumeClaim,
+    provisioner: Provisioner<'_>,
+    cluster: &Cluster,
+) -> Option<Blocked> {
+    let mut temporary = 0_usize;
+    for (_, _, offer) in cluster.offers().filter(|(_, _, offer)| !offer.unschedulable && !offer.is_unready) {
+        match provisioner.check_node(claim, &offer.labels, offer.is_temporary) {
+            Ok(()) => return None,
+            Err(Unsuitable::TemporaryNode) => temporary += 1,
+            Err(Unsuitable::Topology) => {}
+        }
+    }
+    let problem = format!("{UNBOUND}: persistentvolumeclaim {:?}: {temporary} {TEMPORARY}", claim.name());
+    let why = Diagnosis::new(problem, CauseType::ClaimUnusable.named(claim.name()));
+    (temporary > 0).then(|| Blocked::Because(why.with(TEMPORARY.cause(temporary))))
 }
 
 fn unbound_immediate(claim: &PersistentVolumeClaim, storage: &Storage) -> Blocked {

@@ -81,6 +81,12 @@ impl Scene {
         self
     }
 
+    fn make_temporary(&mut self, name: &str) {
+        let mut node = node(name, ROOMY);
+        node.status.as_mut().unwrap().expire_after_seconds = 900;
+        self.world.cluster.node_changed(&node);
+    }
+
     fn pass(&mut self) -> Pass {
         self.passes += 1;
         self.world.pass(now() + TimeDelta::seconds(self.passes - 1))
@@ -126,6 +132,34 @@ fn the_first_pod_binds_the_claim_and_the_access_mode_places_the_second() {
         assert_eq!(scene.step(), ["a -> n1 +pvc-c"], "{class} {mode}");
         assert_eq!(scene.step(), [second], "{class} {mode}");
     }
+}
+
+#[test]
+fn a_temporary_node_gets_no_new_local_volume_and_keeps_its_old_ones() {
+    let scene = |class| {
+        let mut scene = Scene::new(vec![user("a", &["c"])]).claim("c", class, "ReadWriteOnce");
+        scene.make_temporary("n1");
+        scene
+    };
+    assert_eq!(scene("local").step(), ["a -> n2 +pvc-c"]);
+
+    let only_temporary = |class| {
+        let mut scene = scene(class);
+        scene.make_temporary("n2");
+        scene
+    };
+    assert!(only_temporary("shared").step()[0].ends_with("+pvc-c"));
+    only_temporary("local").assert_refuses("0/2 nodes are available: 2 node(s) were temporary");
+    let mut immediate = only_temporary("now");
+    let class = parse("{'metadata':{'name':'now'},'provisioner':'raftsman.io/local'}");
+    immediate.world.cluster.storage_mut().class_changed("now", Some(Arc::new(class)));
+    let pass = immediate.pass();
+    assert!(pass.placements.is_empty() && pass.refusals[0].message.has(api::cause::CauseType::TemporaryNode));
+
+    let mut bound = Scene::new(vec![user("a", &["c"]), user("b", &["c"])]).claim("c", "local", "ReadWriteOnce");
+    assert_eq!(bound.step(), ["a -> n1 +pvc-c"]);
+    bound.make_temporary("n1");
+    assert_eq!(bound.step(), ["b -> n1"]);
 }
 
 #[test]

@@ -2,6 +2,8 @@
 
 use std::io;
 
+use api::cause::{CauseType, Diagnosis};
+
 use crate::volumes::{driver, subprocess};
 
 #[derive(Debug, thiserror::Error)]
@@ -10,6 +12,11 @@ pub enum Error {
     Fetch { kind: &'static str, name: String, source: client::Error },
     #[error("PersistentVolumeClaim {0:?} is not bound; see kubectl describe pvc")]
     NotBound(String),
+    #[error(
+        "PersistentVolumeClaim {0:?} is not bound; see kubectl describe pvc. This node is temporary, so it gets a lasting \
+         local volume only if the storage class allows that"
+    )]
+    NotBoundOnTemporaryNode(String),
     #[error("PersistentVolumeClaim {0:?} is being deleted")]
     Terminating(String),
     #[error("PersistentVolumeClaim {0:?} was not created for this Pod (the Pod is not its owner)")]
@@ -46,11 +53,19 @@ impl Error {
         matches!(self, Error::Record(_) | Error::NoResponse | Error::Driver(_))
     }
 
+    /// The message, with the causes that choose a remedy.
+    pub fn diagnosis(&self) -> Diagnosis {
+        match self {
+            Error::NotBoundOnTemporaryNode(_) => Diagnosis::new(self.to_string(), CauseType::TemporaryNode.counted(1)),
+            _ => self.to_string().into(),
+        }
+    }
+
     /// Whether this is normal for a moment after the Pod's creation, while the controllers and caches catch up.
     pub fn is_expected_at_first(&self) -> bool {
         match self {
             Error::Fetch { source, .. } => source.is_not_found() || source.is_unauthorized(),
-            Error::NotBound(_) | Error::Access(_) => true,
+            Error::NotBound(_) | Error::NotBoundOnTemporaryNode(_) | Error::Access(_) => true,
             _ => false,
         }
     }

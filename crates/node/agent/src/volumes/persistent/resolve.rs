@@ -46,7 +46,9 @@ pub async fn resolve(
     }
     let volume_name = claim.spec.as_ref().map_or("", |spec| &spec.volume_name);
     if volume_name.is_empty() {
-        return Err(Error::NotBound(name));
+        let node = fetch::<Node>(client, "", &spec(pod).node_name).await;
+        let is_temporary = node.is_ok_and(|node| api::maintenance::expires_after(&node).is_some());
+        return Err(if is_temporary { Error::NotBoundOnTemporaryNode(name) } else { Error::NotBound(name) });
     }
     let bound: PersistentVolume = fetch(client, "", volume_name).await?;
     if !volumes::is_bound(&claim, &bound) {
