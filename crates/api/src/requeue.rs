@@ -68,7 +68,7 @@ pub fn node_failure(spec: &PodSpec, status: &PodStatus) -> Option<PodCondition> 
     failed_on_unhealthy_node(spec, status).or_else(|| outage(spec, status))
 }
 
-/// How a crash, reboot or loss of its node has ended the Pod. Agents of all releases report these reasons.
+/// How a crash, reboot or loss of its node has ended the Pod, or a disk that others have filled.
 pub fn outage(spec: &PodSpec, status: &PodStatus) -> Option<PodCondition> {
     let is_stopped =
         || condition::find(&status.conditions, "DisruptionTarget").is_some_and(|it| it.reason == NODE_FAILURE);
@@ -83,6 +83,9 @@ pub fn outage(spec: &PodSpec, status: &PodStatus) -> Option<PodCondition> {
         NODE_LOST | NODE_UNREACHABLE => "became unreachable",
         _ if is_stopped() => "became unreachable",
         reason if !reason.is_empty() && status.diagnosis().has(CauseType::FilesLost) => "lost the Pod's files",
+        reason::EVICTED if status.phase == "Failed" && status.diagnosis().has(CauseType::DiskFilledByOthers) => {
+            "was short of disk space because of other data"
+        }
         _ => states.find_map(ended_by_node)?,
     };
     Some(disruption(&spec.node_name, what))

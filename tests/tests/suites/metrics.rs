@@ -223,14 +223,16 @@ fn the_agent_counts_what_happens_to_its_pods() {
     let registry = Registry::start();
     let pulled = registry.push("pulled:1", &[Layer::busybox().tar()], &json!({}));
     let directory = tempfile::tempdir().unwrap();
-    let disk = SmallDisk::mount(&directory.path().join("data"), "size=160m");
+    let disk = SmallDisk::mount(&directory.path().join("data"), "size=190m");
     let address = format!("127.0.0.1:{}", free_port());
     let config = written(directory.path(), "dev.toml", &format!("listen-metrics = '{address}'"));
     let mut args = vec!["dev", "--config", &config, "--data-dir", disk.path().to_str().unwrap(), "--image-root=own=/"];
     args.extend(["--listen-api=127.0.0.1:0", "--listen-client=127.0.0.1:0", "--eviction-hard=nodefs.available<25%"]);
     let _daemon = Daemon::start(directory.path(), "dev", &args);
     let client = Client::at(disk.path(), "default");
-    let mut stays = pod("stays", "own", "sleep 600");
+    let mut stays = pod("stays", "own", "head -c 14M /dev/zero > /mnt/file; sleep 600");
+    stays["spec"]["volumes"] = json!([{"name": "data", "emptyDir": {}}]);
+    stays["spec"]["containers"][0]["volumeMounts"] = json!([{"name": "data", "mountPath": "/mnt"}]);
     stays["spec"]["initContainers"] = json!([{"name": "init", "image": "own", "command": ["true"]}]);
     let mut unstartable = pod("unstartable", "own", "");
     unstartable["spec"]["containers"][0]["command"] = json!(["/no/such"]);
@@ -261,7 +263,8 @@ fn the_agent_counts_what_happens_to_its_pods() {
     assert!(seen.value("raftsman_agent_image_pulls_total", "error") >= Some(1.0));
     assert!(seen.value("raftsman_agent_lease_renewals_total", "success") >= Some(1.0));
     assert!(seen.value("raftsman_agent_lease_renewal_timestamp_seconds", "") > Some(1e9));
-    disk.fill(15);
+    // Its files end this shortage, and the unused image does not.
+    disk.fill(20);
     wait_for_values(&address, &[("kubelet_evictions", "nodefs.available", 1.0), ("kubelet_running_pods", "", 0.0)]);
 }
 

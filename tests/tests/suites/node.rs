@@ -327,7 +327,7 @@ fn one_users_separate_jobs_stop_using_a_faulty_gpu() {
 }
 
 #[test]
-fn a_node_short_of_disk_says_so_and_turns_out_who_uses_most() {
+fn a_node_short_of_disk_says_so_and_evicts_nobody_in_vain() {
     let reserve = ["--reserve", "cpu=500m,memory=1Gi"];
     let mut cluster = Cluster::start(&[&reserve[..], &["--eviction-hard", "memory.available<10Mi"]].concat());
     let client = cluster.client();
@@ -340,30 +340,14 @@ fn a_node_short_of_disk_says_so_and_turns_out_who_uses_most() {
     assert!(status["allocatable"]["cpu"].as_str().unwrap().ends_with("500m"), "{status}");
 
     let volume = json!({"volumes": [{"name": "data", "emptyDir": {}}]});
-    let mount = || json!({"volumeMounts": [{"name": "data", "mountPath": "/mnt"}]});
-    let fill = |mib: u32| format!("head -c {mib}M /dev/zero > /mnt/file; touch /mnt/full; sleep 600");
-    create(&client, "modest", &fill(1), volume.clone(), mount());
-    create(&client, "greedy", &fill(20), volume, mount());
-    for pod in ["modest", "greedy"] {
-        client.wait_for_pod(pod, "Running");
-        let full = ["exec", pod, "--", "sh", "-c", "until [ -e /mnt/full ]; do sleep 0.1; done"];
-        client.kubectl(&full).ok();
-    }
+    let mount = json!({"volumeMounts": [{"name": "data", "mountPath": "/mnt"}]});
+    create(&client, "modest", "head -c 1M /dev/zero > /mnt/file; touch /mnt/full; sleep 600", volume, mount);
+    client.wait_for_pod("modest", "Running");
+    client.kubectl(&["exec", "modest", "--", "sh", "-c", "until [ -e /mnt/full ]; do sleep 0.1; done"]).ok();
     // More than the disk has.
     cluster.kill_and_restart(&[&reserve[..], &["--eviction-hard", "nodefs.available<99.9%"]].concat());
     let client = cluster.client();
-    // The disk stays short, so the other one goes, too, but later.
-    let [evicted, next] = ["greedy", "modest"].map(|pod| client.wait_for_pod(pod, "Failed")["status"].clone());
-    assert_eq!(evicted["reason"], "Evicted");
-    let message = evicted["message"].as_str().unwrap();
-    assert!(message.starts_with("The node was low on resource: ephemeral-storage. Threshold quantity: "), "{message}");
-    let target = |status: &Value| -> Value {
-        let conditions = status["conditions"].as_array().unwrap();
-        conditions.iter().find(|condition| condition["type"] == "DisruptionTarget").unwrap().clone()
-    };
-    let (first, second) = (target(&evicted), target(&next));
-    assert!(first["lastTransitionTime"].as_str() < second["lastTransitionTime"].as_str(), "{first} {second}");
-    assert_eq!((&first["reason"], &first["message"]), (&json!("TerminationByKubelet"), &evicted["message"]));
+    client.wait_for_events("", seconds(30), "FreeDiskSpaceFailed");
     let name = node(&client)["metadata"]["name"].take();
     client.wait_for("node", name.as_str().unwrap(), seconds(30), |node| {
         let taints = node["spec"]["taints"].to_string();
@@ -383,6 +367,8 @@ fn a_node_short_of_disk_says_so_and_turns_out_who_uses_most() {
         client.wait_for_events("", seconds(30), reason);
     }
     a_task_that_was_bound_before_the_taint_keeps_its_retry(&client, name.as_str().unwrap());
+    let status = client.get("pod", "modest")["status"].take();
+    assert_eq!((&status["phase"], &status["reason"]), (&json!("Running"), &Value::Null), "{status}");
 }
 
 fn a_task_that_was_bound_before_the_taint_keeps_its_retry(client: &Client, node: &str) {

@@ -83,7 +83,15 @@ fn the_pods_of_a_large_cache_are_evicted_before_a_smaller_pod() {
     disk.fill(8);
     for name in ["first", "second"] {
         let pod = site.client.wait_for("pod", name, seconds(90), |pod| pod["status"]["reason"] == "Evicted");
-        assert_has(&pod["status"].to_string(), &["nodeCache volume was using 24Mi"]);
+        let message = pod["status"]["message"].as_str().unwrap();
+        assert!(
+            message.starts_with("The node was low on resource: ephemeral-storage. Threshold quantity: "),
+            "{message}"
+        );
+        assert_has(message, &["nodeCache volume was using 24Mi"]);
+        let conditions = pod["status"]["conditions"].as_array().unwrap();
+        let target = conditions.iter().find(|condition| condition["type"] == "DisruptionTarget").unwrap();
+        assert_eq!((&target["reason"], &target["message"]), (&json!("TerminationByKubelet"), &json!(message)));
     }
     let caches = disk.path().join("agent/files/node-caches");
     wait_until("the cache is gone", || fs::read_dir(&caches).unwrap().next().is_none());

@@ -5,6 +5,8 @@ mod crashes;
 mod disks;
 mod ephemeral;
 mod faults;
+mod overfilled;
+mod placement;
 mod pods;
 mod postgres;
 mod read_only;

@@ -7,7 +7,7 @@ use api::quantity::Quantity;
 use proto::core_v1::Pod;
 
 use crate::metrics::STORAGE_LIMIT;
-use crate::node::residents::Notice;
+use crate::node::residents::{Blame, Notice};
 use crate::shared::Shared;
 use crate::types::spec;
 
@@ -25,7 +25,7 @@ pub async fn run(shared: &Shared) {
             }
             let (used, volumes) = used(&uid, &pod, shared).await;
             if let Some(why) = excess(&limits, &used, volumes) {
-                shared.residents.turn_out(&uid, Notice { why, for_the_node: false });
+                shared.residents.turn_out(&uid, Notice { why, blame: Blame::Pod });
                 shared.metrics.evicted(STORAGE_LIMIT);
             }
         }

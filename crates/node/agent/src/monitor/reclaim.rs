@@ -2,7 +2,8 @@
 //!
 //! First go, oldest first, the directories of finished Pods and the logs of earlier runs of a restarted container. Then go the
 //! logs of the other exited containers of unfinished Pods, such as init containers. The records of an unfinished Pod always stay,
-//! because they keep its containers from running twice. Logs that wait for the archive go only after all others.
+//! because they keep its containers from running twice. Archived logs go in a pass of their own, and those that wait for the archive
+//! only after all others.
 
 use std::fs;
 use std::io;
@@ -14,18 +15,15 @@ use shim::{output, record};
 
 use crate::log_spool::LogSpool;
 use crate::node::shortage::Shortage;
+use crate::runtime::LOG_RUN_DONE;
 use crate::runtime::listing::names;
 use crate::types::StartId;
 
-/// A tenth of the threshold is freed beyond it, so that the next log does not start another round.
-const HEADROOM_PART: u64 = 10;
-
-/// What has to be freed to end these shortages of a disk.
+/// What has to be freed to end these shortages of a disk, with a margin so that the next log does not start another round.
 pub fn needed(shortages: &[Shortage]) -> Size {
     let mut needed = Size::default();
     for shortage in shortages {
-        let [least, available] = [shortage.least, shortage.available].map(|amount| amount.value().unsigned_abs());
-        let missing = least.saturating_add(least / HEADROOM_PART).saturating_sub(available);
+        let missing = u64::try_from(shortage.missing().saturating_add(shortage.margin())).unwrap_or(0);
         let amount = if shortage.signal.resource() == "inodes" { &mut needed.files } else { &mut needed.bytes };
         *amount = missing.max(*amount);
     }
@@ -53,10 +51,40 @@ enum What {
     Logs(PathBuf),
 }
 
+/// Like [`free`], but removes only logs of which the archive has a copy.
+pub fn free_archived(pods: &Path, spool: &LogSpool, needed: Size, is_unfinished: impl Fn(&str) -> bool) -> Size {
+    let is_archived = |id: &StartId| {
+        let run = pods.join(&id.pod_uid).join(&id.container).join(id.number.to_string());
+        run.join(LOG_RUN_DONE).exists() && (is_unfinished(&id.pod_uid) || spool.is_done_with(&id.pod_uid))
+    };
+    reclaim(pods, needed, &is_unfinished, |id| spool.holds(id) || !is_archived(id))
+}
+
+/// What [`free`] could free at most. `spool` is the directory of the log spool. Blocking.
+pub fn size(pods: &Path, spool: &Path, is_unfinished: impl Fn(&str) -> bool) -> Size {
+    let mut size = Size::default();
+    // The others are links to the logs in a Pod's directory.
+    tree::visit(spool, u64::MAX, |file| {
+        if file.is_dir() || file.nlink() == 1 {
+            size = size + Size { bytes: file.blocks() * 512, files: 1 };
+        }
+    });
+    for uid in names(pods).unwrap_or_default() {
+        for leftover in of_pod(pods, &uid, is_unfinished(&uid), |_| false) {
+            let more = match &leftover.what {
+                What::Pod(uid) => tree::size(&pods.join(uid), u64::MAX),
+                What::Logs(run) => size_of_logs(run).unwrap_or_default(),
+            };
+            size = size + more;
+        }
+    }
+    size
+}
+
 /// Removes logs until `needed` is freed or none is left, and returns what was freed. Blocking.
 pub fn free(pods: &Path, spool: &LogSpool, needed: Size, is_unfinished: impl Fn(&str) -> bool) -> Size {
-    let archived = |rest| reclaim(pods, rest, &is_unfinished, |id| spool.holds(id));
-    let steps: [&dyn Fn(Size) -> Size; 3] = [&archived, &|rest| spool.shed(rest), &archived];
+    let unspooled = |rest| reclaim(pods, rest, &is_unfinished, |id| spool.holds(id));
+    let steps: [&dyn Fn(Size) -> Size; 3] = [&unspooled, &|rest| spool.shed(rest), &unspooled];
     let mut freed = Size::default();
     for step in steps {
         if !covers(freed, needed) {
@@ -68,18 +96,18 @@ pub fn free(pods: &Path, spool: &LogSpool, needed: Size, is_unfinished: impl Fn(
     freed
 }
 
-/// Removes leftovers below `pods`, except those that the spool has links to.
+/// Removes leftovers below `pods`, except those with a run that is kept.
 ///
 /// It adds up sizes instead of asking the file system, because some free their blocks only later.
 fn reclaim(
     pods: &Path,
     needed: Size,
     is_unfinished: impl Fn(&str) -> bool,
-    is_spooled: impl Fn(&StartId) -> bool,
+    is_kept: impl Fn(&StartId) -> bool,
 ) -> Size {
     let uids = names(pods).unwrap_or_default();
     let mut leftovers: Vec<Leftover> =
-        uids.iter().flat_map(|uid| of_pod(pods, uid, is_unfinished(uid), &is_spooled)).collect();
+        uids.iter().flat_map(|uid| of_pod(pods, uid, is_unfinished(uid), &is_kept)).collect();
     leftovers.sort_unstable();
     let mut freed = Size::default();
     for leftover in leftovers {
@@ -101,7 +129,7 @@ fn reclaim(
     freed
 }
 
-fn of_pod(pods: &Path, uid: &str, is_unfinished: bool, is_spooled: impl Fn(&StartId) -> bool) -> Vec<Leftover> {
+fn of_pod(pods: &Path, uid: &str, is_unfinished: bool, is_kept: impl Fn(&StartId) -> bool) -> Vec<Leftover> {
     let (mut logs, mut all_removable) = (Vec::new(), true);
     for name in names(&pods.join(uid)).unwrap_or_default() {
         let container = pods.join(uid).join(&name);
@@ -111,7 +139,7 @@ fn of_pod(pods: &Path, uid: &str, is_unfinished: bool, is_spooled: impl Fn(&Star
             let run = container.join(number.to_string());
             let id = StartId { pod_uid: uid.to_owned(), container: name.clone(), number };
             match record::Exit::read(&run) {
-                Ok(Some(record::Exit { finished_ns, .. })) if !is_spooled(&id) => {
+                Ok(Some(record::Exit { finished_ns, .. })) if !is_kept(&id) => {
                     logs.push(Leftover { is_current: Some(number) == latest, finished_ns, what: What::Logs(run) });
                 }
                 _ => all_removable = false,
@@ -132,14 +160,17 @@ fn remove_pod(directory: &Path) -> io::Result<Size> {
     Ok(Size { files: inside.files + 1, ..inside })
 }
 
-fn remove_logs(run: &Path) -> io::Result<Size> {
-    let mut freed = Size::default();
-    for number in output::numbers(run)? {
-        let path = output::path(run, number);
-        let bytes = fs::metadata(&path)?.blocks() * 512;
-        fs::remove_file(path)?;
-        freed = Size { bytes: freed.bytes + bytes, files: freed.files + 1 };
+fn size_of_logs(run: &Path) -> io::Result<Size> {
+    let mut size = Size::default();
+    for path in output::paths(run)? {
+        size = size + Size { bytes: fs::metadata(path)?.blocks() * 512, files: 1 };
     }
+    Ok(size)
+}
+
+fn remove_logs(run: &Path) -> io::Result<Size> {
+    let freed = size_of_logs(run)?;
+    output::paths(run)?.into_iter().try_for_each(fs::remove_file)?;
     Ok(freed)
 }
 
@@ -180,6 +211,22 @@ mod tests {
             assert!(pods.join("live/c/0/exit").exists() && pods.join("live/init/0/exit").exists());
             assert!(!pods.join("old").exists());
         }
+    }
+
+    #[test]
+    fn a_log_without_a_copy_in_the_archive_outlasts_newer_ones_that_have_one() {
+        let data = tempfile::tempdir().unwrap();
+        let pods = data.path().join("pods");
+        run(&pods, "bare/c/0", Some(1));
+        run(&pods, "archived/c/0", Some(2));
+        fs::write(pods.join("archived/c/0").join(LOG_RUN_DONE), "").unwrap();
+        let spool = LogSpool::new(data.path(), 1 << 20, &mut Default::default());
+        let everything = Size { bytes: u64::MAX, files: 0 };
+        free_archived(&pods, &spool, everything, |_| false);
+        assert_eq!(names(&pods).unwrap(), ["bare"]);
+        let left = size(&pods, &data.path().join("log-spool"), |_| false);
+        assert_eq!(free(&pods, &spool, everything, |_| false).bytes, left.bytes);
+        assert!(names(&pods).unwrap().is_empty());
     }
 
     #[test]

@@ -3,43 +3,37 @@
 //!
 //! ```text
 //!  look ──▶ State ──▶ the Node's capacity and conditions ──▶ taints, so that no Pod comes
-//!   └─ short of something ──▶ unused images and caches, failed Pods' ephemeral volumes, old logs go ──▶ still short ──▶ one Pod goes
+//!   ├─ short of memory or PIDs ──▶ one Pod goes
+//!   └─ short of disk ──▶ what can be fetched again goes ──▶ still short ──▶ other files or Pods go (`decide_disk`)
 //! ```
 
-use std::collections::{BTreeMap, HashMap};
-use std::os::unix::fs::MetadataExt;
-use std::path::{Path, PathBuf};
+use std::collections::BTreeMap;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
 use agent_network::network;
 use api::devices::{ENABLED, MISSING};
 use chrono::Utc;
-use images::tree::Size;
-use pacing::Complaint;
+use pacing::{Complaint, Throttle};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use super::reclaim;
+use super::disk::{DiskKeeper, Relief};
+use super::evict::{Departures, candidates};
+use super::gauge::Gauge;
 use crate::cdi::Devices;
 use crate::log_spool::LogSpool;
-use crate::node::eviction::{Cache, Candidate, charge_caches, first_to_go, message};
-use crate::node::residents::Notice;
-use crate::node::shortage::{Shortage, Signal, Threshold, observe, shortages};
+use crate::node::eviction::{first_to_go, message};
+use crate::node::residents::{Blame, Notice};
+use crate::node::shortage::{Shortage, Signal, Threshold};
 use crate::node::state::{Pressure, State};
-use crate::runtime::Usage;
 use crate::shared::Shared;
-use crate::types::{StartId, spec};
-use crate::volumes::Releaser;
 
 const LOOK_EVERY: Duration = Duration::from_secs(10);
 /// So long after the node was last short its condition stays, so that Pods do not come and go with each gigabyte. As with a
 /// kubelet.
 const CALM: Duration = Duration::from_secs(300);
-/// How long the next Pod waits for the one before it to be gone.
-const GONE_WITHIN: Duration = Duration::from_secs(30);
-/// The same for a Pod with ephemeral volumes, which keep their disk space while its connections drain.
-const RELEASED_WITHIN: Duration = Duration::from_secs(90);
 
 /// What is watched.
 pub struct Machine {
@@ -51,7 +45,8 @@ pub struct Machine {
 }
 
 pub struct Watcher {
-    machine: Machine,
+    devices: Arc<Devices>,
+    gauge: Gauge,
     network: watch::Receiver<network::State>,
     state: watch::Sender<State>,
     /// When the node was last short of what a condition tells of.
@@ -60,20 +55,28 @@ pub struct Watcher {
     problems: Vec<String>,
     /// Of what the node is short, though no Pod may go.
     complaint: Complaint,
-    /// The Pod that was turned out last, and when.
-    leaving: Option<(String, Instant)>,
-    /// That Pod has ephemeral volumes, and no check has had the chance to release them.
-    awaits_release: bool,
+    disk_warnings: Throttle,
+    departures: Departures,
 }
 
 impl Watcher {
     /// Has looked once already.
     pub fn new(machine: Machine, network: watch::Receiver<network::State>) -> Watcher {
         let state = watch::Sender::new(State { network: network.borrow().clone(), ..State::new(Utc::now()) });
-        let (short_at, problems, complaint) = (BTreeMap::new(), Vec::new(), Complaint::default());
-        let mut watcher =
-            Watcher { machine, network, state, short_at, problems, complaint, leaving: None, awaits_release: false };
-        watcher.note(&watcher.shortages());
+        let Machine { devices, thresholds, data, images } = machine;
+        let mut watcher = Watcher {
+            devices,
+            gauge: Gauge { thresholds, data, images },
+            network,
+            state,
+            short_at: BTreeMap::new(),
+            problems: Vec::new(),
+            complaint: Complaint::default(),
+            disk_warnings: Throttle::default(),
+            departures: Departures::default(),
+        };
+        let short = watcher.gauge.shortages();
+        watcher.note(&short, &[]);
         watcher
     }
 
@@ -104,14 +107,17 @@ impl Watcher {
         shared.renewals.first_list().await;
         // The first look could not reclaim anything yet, so its verdict on the disk must not last.
         self.short_at.remove(Signal::Disk.condition());
-        let (mut releaser, mut deletions) = (shared.containers.sandboxes.volumes.releaser(node), 0);
+        let mut disk = DiskKeeper::new(node, shared, self.gauge.clone());
+        let mut deletions = 0;
         loop {
-            let short = self.reclaim(node, shared, &mut releaser).await;
+            // Asked first, so that whatever a Pod has left behind is there for this check to remove.
+            let is_freeing = self.departures.are_pending(Signal::Disk, shared);
+            let relief = disk.check(is_freeing).await;
             // If deleting a volume has ended the shortage, its cause is gone, and Pods need not wait.
-            if std::mem::replace(&mut deletions, releaser.deletions()) != deletions {
+            if std::mem::replace(&mut deletions, disk.deletions()) != deletions {
                 self.short_at.remove(Signal::Disk.condition());
             }
-            self.note(&short);
+            self.note(&relief.short, &relief.causes);
             self.note_backlog(&shared.logs.spool);
             let now = self.state.borrow().devices.listed.clone();
             for device in &now {
@@ -132,78 +138,9 @@ impl Watcher {
                 shared.teller.node(node, false, &reason, message);
             }
             told = pressures;
-            match short.first() {
-                Some(shortage) => self.relieve(shortage, node, shared).await,
-                None => self.complaint = Complaint::default(),
-            }
+            self.relieve(relief, node, shared).await;
             tokio::time::sleep(LOOK_EVERY).await;
         }
-    }
-
-    fn shortages(&self) -> Vec<Shortage> {
-        if self.machine.thresholds.is_empty() {
-            return Vec::new();
-        }
-        match observe(&self.machine.data, &self.machine.images) {
-            Ok(observed) => shortages(&self.machine.thresholds, &observed),
-            Err(error) => {
-                tracing::warn!(%error, "cannot check the node's eviction thresholds");
-                Vec::new()
-            }
-        }
-    }
-
-    /// Frees what can be freed without an eviction, and returns what is short after that. A shortage that ends here never
-    /// becomes a condition, so the node keeps taking Pods.
-    async fn reclaim(&self, node: &str, shared: &Shared, releaser: &mut Releaser<'_>) -> Vec<Shortage> {
-        let short = self.shortages();
-        let is_disk_short = short.iter().any(|shortage| shortage.signal.condition() == Signal::Disk.condition());
-        if is_disk_short {
-            shared.containers.sandboxes.files.reclaim(0).await;
-            shared.containers.images.clean_up().await;
-        }
-        let device = |path: &Path| std::fs::metadata(path).map(|about| about.dev()).ok();
-        let is_one_disk = device(&self.machine.data) == device(&self.machine.images);
-        let logs_help = |shortage: &Shortage| match shortage.signal {
-            Signal::Disk | Signal::Inodes => true,
-            Signal::ImageDisk | Signal::ImageInodes => is_one_disk,
-            Signal::Memory | Signal::Pids => false,
-        };
-        let caches = &shared.containers.sandboxes.files.node_caches;
-        while is_disk_short && self.shortages().iter().any(logs_help) && caches.remove_oldest().await {}
-        // A shortage of memory cannot wait. Volumes may be on other disks, so they are checked even if this one has room.
-        if short.iter().all(|shortage| shortage.signal != Signal::Memory) {
-            releaser.pass(&|| is_disk_short && self.shortages().iter().any(logs_help)).await;
-        }
-        if !is_disk_short {
-            return short;
-        }
-        let (of_disk, others): (Vec<_>, Vec<_>) = self.shortages().into_iter().partition(logs_help);
-        if of_disk.is_empty() {
-            return others;
-        }
-        let (pods, needed, residents) =
-            (self.machine.data.join("pods"), reclaim::needed(&of_disk), shared.residents.clone());
-        let spool = &shared.logs.spool;
-        spool.unblock(LogSpool::collect_all).await;
-        shared.logs.flush().await;
-        let freed = spool.unblock(move |spool| reclaim::free(&pods, spool, needed, |uid| residents.is_here(uid))).await;
-        if freed.files > 0 {
-            let message =
-                format!("Freed {} bytes and {} inodes by removing logs of exited containers", freed.bytes, freed.files);
-            tracing::info!(message);
-            shared.teller.node(node, true, "LogsReclaimed", message);
-        }
-        if reclaim::covers(freed, needed) {
-            return others;
-        }
-        let dropped = shared.containers.sandboxes.files.reclaim(needed.bytes.saturating_sub(freed.bytes)).await;
-        if !dropped.is_empty() {
-            let message =
-                format!("Removed the unstored files of these Pods to free disk space: {}", dropped.join(", "));
-            shared.teller.node(node, true, "FilesReclaimed", api::text::line(&message, 1024));
-        }
-        self.shortages()
     }
 
     fn note_backlog(&self, spool: &LogSpool) {
@@ -216,8 +153,8 @@ impl Watcher {
     }
 
     /// Notes what has changed.
-    fn note(&mut self, short: &[Shortage]) {
-        let (devices, problems) = self.machine.devices.inventory();
+    fn note(&mut self, short: &[Shortage], disk_causes: &[String]) {
+        let (devices, problems) = self.devices.inventory();
         if problems != self.problems {
             problems.iter().for_each(|problem| tracing::warn!(problem, "ignoring an invalid CDI spec or device"));
             self.problems = problems;
@@ -225,7 +162,8 @@ impl Watcher {
         self.short_at.extend(short.iter().map(|shortage| (shortage.signal.condition(), Instant::now())));
         let short_at = &self.short_at;
         self.state.send_if_modified(|state| {
-            let mut new = State { devices, ..state.clone() };
+            let disk_pressure_cause = (!disk_causes.is_empty()).then(|| disk_causes.join("; "));
+            let mut new = State { devices, disk_pressure_cause, ..state.clone() };
             for pressure in &mut new.pressures {
                 let holds = short_at.get(pressure.condition).is_some_and(|at| at.elapsed() < CALM);
                 if holds != pressure.holds {
@@ -238,47 +176,39 @@ impl Watcher {
         });
     }
 
-    /// Makes room, at the cost of one Pod if need be.
-    async fn relieve(&mut self, shortage: &Shortage, node: &str, shared: &Shared) {
-        if let Some((uid, since)) = self.leaving.as_ref().filter(|_| self.awaits_release)
-            && shortage.signal.condition() == Signal::Disk.condition()
-            && since.elapsed() < RELEASED_WITHIN
-        {
-            self.awaits_release = shared.residents.is_here(uid);
-            return;
-        }
-        let is_leaving =
-            |(uid, since): &(String, Instant)| shared.residents.is_here(uid) && since.elapsed() < GONE_WITHIN;
-        // An evicted Pod frees its volume only when its checkpoint and partial results are stored.
-        let is_sending = |(uid, since): &(String, Instant)| {
-            shortage.signal.condition() == Signal::Disk.condition()
-                && since.elapsed() < crate::files::SENDING_GRACE
-                && shared.containers.sandboxes.files.is_sending(uid)
+    /// Evicts the Pods that are chosen for the disk, or else one for another resource.
+    async fn relieve(&mut self, relief: Relief, node: &str, shared: &Shared) {
+        let announce = |signal: Signal| {
+            let message = format!("Attempting to reclaim {}", signal.resource());
+            shared.teller.node(node, true, "EvictionThresholdMet", message);
         };
-        if self.leaving.as_ref().is_some_and(|pod| is_leaving(pod) || is_sending(pod)) {
+        let of_disk = relief.short.iter().find(|shortage| shortage.signal.is_of_disk());
+        if let Some(shortage) = of_disk.filter(|_| relief.is_stuck && relief.victims.is_empty()) {
+            let message = stuck_message(&relief);
+            if self.disk_warnings.allows(std::time::Instant::now()) {
+                tracing::warn!(message);
+                announce(shortage.signal);
+                shared.teller.node(node, true, "FreeDiskSpaceFailed", api::text::line(&message, 1024));
+            }
+        }
+        for (signal, victim) in relief.victims {
+            announce(signal);
+            self.departures.evict(&victim.candidate, victim.notice, signal, shared);
+        }
+        let Some(shortage) = relief.short.iter().find(|shortage| !shortage.signal.is_of_disk()) else {
+            self.complaint = Complaint::default();
+            return;
+        };
+        if self.departures.are_pending(shortage.signal, shared) {
             return;
         }
-        // That Pod may have released its cache only after this check's reclaim.
-        if shortage.signal.condition() == Signal::Disk.condition()
-            && self.leaving.take().is_some()
-            && shared.containers.sandboxes.files.node_caches.remove_oldest().await
-        {
-            return;
-        }
+        announce(shortage.signal);
         let resource = shortage.signal.resource();
-        shared.teller.node(node, true, "EvictionThresholdMet", format!("Attempting to reclaim {resource}"));
         let candidates = candidates(shortage.signal, shared).await;
         match first_to_go(resource, &candidates) {
             Some(candidate) => {
-                let uid = candidate.pod.metadata.as_ref().map_or("", |metadata| &metadata.uid);
-                let notice = Notice { why: message(shortage, candidate), for_the_node: true };
-                if candidate.is_mostly_cache() {
-                    shared.containers.sandboxes.files.node_caches.retire(uid);
-                }
-                shared.residents.turn_out(uid, notice);
-                shared.metrics.evicted(shortage.signal.name());
-                self.awaits_release = spec(&candidate.pod).volumes.iter().any(api::volumes::is_ephemeral);
-                self.leaving = Some((uid.to_owned(), Instant::now()));
+                let notice = Notice { why: message(shortage, candidate), blame: Blame::Node };
+                self.departures.evict(candidate, notice, shortage.signal, shared);
             }
             None if self.complaint.is_new(&resource) => {
                 tracing::warn!(resource, "an eviction threshold is met, but no Pod on this node can be evicted");
@@ -288,38 +218,11 @@ impl Watcher {
     }
 }
 
-/// The Pods that run, with what they use of what is short.
-async fn candidates(signal: Signal, shared: &Shared) -> Vec<Candidate> {
-    let (containers, sandboxes) = (&shared.containers, &shared.containers.sandboxes);
-    let usage: HashMap<StartId, Usage> =
-        containers.runtime.usage().await.into_iter().map(|usage| (usage.id.clone(), usage)).collect();
-    let number = |number: u64| i64::try_from(number).unwrap_or(i64::MAX);
-    let of_files = |size: Size| if signal.resource() == "inodes" { size.files } else { size.bytes };
-    let caches = match signal {
-        Signal::Memory | Signal::Pids => HashMap::new(),
-        _ => sandboxes.files.node_caches.sizes().await,
-    };
-    let mut candidates = Vec::new();
-    for (uid, pod) in shared.residents.staying() {
-        let mut used = BTreeMap::new();
-        for id in containers.starts(&uid, &pod) {
-            let amount = match signal {
-                Signal::Memory => usage.get(&id).map(|usage| usage.memory_bytes),
-                Signal::Pids => usage.get(&id).map(|usage| usage.processes),
-                _ => Some(of_files(containers.on_disk(&id).await)),
-            };
-            used.extend(amount.map(|amount| (id.container, number(amount))));
-        }
-        let volumes = match signal {
-            Signal::Memory | Signal::Pids => 0,
-            _ => number(of_files(sandboxes.volumes.evictable_size(&pod).await + sandboxes.files.size(&uid).await)),
-        };
-        let (id, size) = caches.get(&uid).copied().unwrap_or_default();
-        let cache = Cache { id, size: number(of_files(size)), charged: 0 };
-        if !used.is_empty() || cache.size > 0 {
-            candidates.push(Candidate { pod, containers: used, volumes, cache });
-        }
+fn stuck_message(relief: &Relief) -> String {
+    let mut parts = vec!["The disk stays short, and the node takes no new Pods until space is freed".to_owned()];
+    parts.extend(relief.causes.iter().cloned());
+    if !relief.overfilled.is_empty() {
+        parts.push(format!("the most overfilled claims are {}", relief.overfilled.join(", ")));
     }
-    charge_caches(&mut candidates, number(sandboxes.files.node_caches.allowance().map_or(u64::MAX, of_files)));
-    candidates
+    parts.join("; ")
 }

@@ -18,6 +18,7 @@ use crate::types::spec;
 const CRITICAL: i32 = 2_000_000_000;
 
 /// A Pod that runs here, and what it uses of what is short.
+#[derive(Clone)]
 pub struct Candidate {
     pub pod: Arc<Pod>,
     /// By container.
@@ -36,7 +37,20 @@ pub struct Cache {
 }
 
 impl Candidate {
-    fn own_usage(&self) -> i64 {
+    pub fn uid(&self) -> &str {
+        crate::types::uid(&self.pod)
+    }
+
+    pub fn is_critical(&self) -> bool {
+        priority(self) >= CRITICAL
+    }
+
+    /// With its part of its cache.
+    pub fn usage(&self) -> i64 {
+        self.own_usage().saturating_add(self.cache.charged)
+    }
+
+    pub fn own_usage(&self) -> i64 {
         self.containers.values().fold(self.volumes, |sum, used| sum.saturating_add(*used))
     }
 
@@ -69,13 +83,18 @@ pub fn charge_caches(candidates: &mut [Candidate], allowance: i64) {
 
 /// `None`: there is nobody who may go.
 pub fn first_to_go<'a>(resource: &str, candidates: &'a [Candidate]) -> Option<&'a Candidate> {
-    let rank = |candidate: &&Candidate| {
+    in_order(resource, candidates).first().copied()
+}
+
+/// All that may go, beginning with the first.
+pub fn in_order<'a>(resource: &str, candidates: &'a [Candidate]) -> Vec<&'a Candidate> {
+    let mut order: Vec<&Candidate> = candidates.iter().filter(|candidate| !candidate.is_critical()).collect();
+    order.sort_by_cached_key(|candidate| {
         let requested = requests_of_containers(spec(&candidate.pod)).get(resource).map_or(0, Quantity::value);
-        let used = candidate.own_usage().saturating_add(candidate.cache.charged);
-        let excess = used.saturating_sub(requested);
-        (excess > 0, Reverse(priority(candidate)), excess)
-    };
-    candidates.iter().filter(|candidate| priority(candidate) < CRITICAL).max_by_key(rank)
+        let excess = candidate.usage().saturating_sub(requested);
+        (excess <= 0, priority(candidate), Reverse(excess))
+    });
+    order
 }
 
 /// Why a Pod may not come to a node with these conditions, in a kubelet's words.
@@ -103,12 +122,17 @@ pub fn heeds_taints(pod: &Pod, pressures: &[Pressure]) -> bool {
     })
 }
 
+/// The first sentences of [`message`].
+pub fn low_on(shortage: &Shortage) -> String {
+    let resource = shortage.signal.resource();
+    let Shortage { least, available, .. } = shortage;
+    format!("The node was low on resource: {resource}. Threshold quantity: {least}, available: {available}. ")
+}
+
 /// Why the Pod goes, in a kubelet's words.
 pub fn message(shortage: &Shortage, candidate: &Candidate) -> String {
     let resource = shortage.signal.resource();
-    let Shortage { least, available, .. } = shortage;
-    let mut message =
-        format!("The node was low on resource: {resource}. Threshold quantity: {least}, available: {available}. ");
+    let mut message = low_on(shortage);
     if candidate.is_mostly_cache() {
         let used = match resource {
             "inodes" => format!("{} inodes", candidate.cache.size),

@@ -139,8 +139,13 @@ fn conditions(state: &State, now: DateTime<Utc>) -> Vec<NodeCondition> {
         last_heartbeat_time: Some(to_time(now)),
         last_transition_time: Some(to_time(since)),
     };
-    let pressures = state.pressures.iter();
-    let pressures = pressures.map(|told| condition(told.condition, told.holds, told.fact(), told.since));
+    let pressures = state.pressures.iter().map(|told| {
+        let (fact, words) = told.fact();
+        let is_disk_short = told.holds && told.condition == shortage::Signal::Disk.condition();
+        let cause = state.disk_pressure_cause.as_ref().filter(|_| is_disk_short);
+        let words = cause.map_or_else(|| words.to_owned(), |cause| format!("{words}: {cause}"));
+        condition(told.condition, told.holds, (fact, words.as_str()), told.since)
+    });
     let cause = state.log_backlog_cause.as_ref().map(|cause| format!(": {cause}")).unwrap_or_default();
     let words = format!("has container logs that wait for the log archive{cause}");
     let waiting = ("HasLogBacklog", words.as_str());

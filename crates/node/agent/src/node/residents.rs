@@ -16,8 +16,18 @@ pub struct Residents {
 /// What a Pod is told that has to go.
 pub struct Notice {
     pub why: String,
-    /// It has done nothing that it may not.
-    pub for_the_node: bool,
+    pub blame: Blame,
+}
+
+/// Why a Pod has to go.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub enum Blame {
+    /// It has written more than one of its limits or claims allows.
+    Pod,
+    /// It has done nothing that it may not, but may have caused the node's trouble.
+    Node,
+    /// Other data than its own has filled the disk.
+    Others,
 }
 
 struct Resident {

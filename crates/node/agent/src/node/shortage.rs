@@ -6,6 +6,7 @@ use std::path::Path;
 use std::str::FromStr;
 
 use api::quantity::Quantity;
+use images::tree::Size;
 use nix::sys::statvfs::statvfs;
 
 use crate::types::{EVICTION_SIGNALS, meminfo_bytes};
@@ -40,6 +41,16 @@ impl Signal {
             Signal::Inodes | Signal::ImageInodes => "inodes",
             Signal::Pids => "pids",
         }
+    }
+
+    pub fn is_of_disk(self) -> bool {
+        !matches!(self, Signal::Memory | Signal::Pids)
+    }
+
+    /// The part of a size that this signal counts.
+    pub fn amount(self, size: Size) -> i64 {
+        let amount = if matches!(self, Signal::Inodes | Signal::ImageInodes) { size.files } else { size.bytes };
+        i64::try_from(amount).unwrap_or(i64::MAX)
     }
 
     /// The node's condition that tells it.
@@ -118,6 +129,18 @@ pub struct Shortage {
     pub signal: Signal,
     pub least: Quantity,
     pub available: Quantity,
+}
+
+impl Shortage {
+    /// What would end it.
+    pub fn missing(&self) -> i64 {
+        self.least.value().saturating_sub(self.available.value())
+    }
+
+    /// A tenth of the threshold. Freeing less makes no lasting difference.
+    pub fn margin(&self) -> i64 {
+        self.least.value() / 10
+    }
 }
 
 /// What is short, the most urgent first.

@@ -19,6 +19,8 @@ pub struct State {
     pub rate_limit: Option<RateLimit>,
     pub recent_pods: Option<RecentPods>,
     pub pressures: [Pressure; 3],
+    /// What takes the disk's space, and is never removed by the agent.
+    pub disk_pressure_cause: Option<String>,
     pub network: network::State,
     pub findings: Findings,
     /// Since when logs have been waiting for the archive for too long.
@@ -67,6 +69,7 @@ impl State {
             rate_limit: None,
             recent_pods: None,
             pressures,
+            disk_pressure_cause: None,
             network: network::State::default(),
             findings: Findings::default(),
             log_backlog: None,

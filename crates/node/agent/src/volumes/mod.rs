@@ -53,8 +53,8 @@ use crate::sources;
 use crate::types::{spec, uid};
 use files::{File, Given};
 use folder::Medium;
-pub use persistent::Releaser;
 use persistent::{Available, Progress, Storage};
+pub use persistent::{ClaimMeter, ClaimUsage, Fate, Releaser};
 pub use subprocess::{COMMAND as HELPER_COMMAND, run_helper};
 
 /// How old the files of a running Pod may be, and how long a folder may be larger than it should. Kubernetes takes up to a minute.
@@ -169,8 +169,10 @@ impl Volumes {
         // Before every start, because a disk may have been unmounted since the last one.
         let result = self.storage.set_up(facts.pod, &mut upkeep.persistent).await;
         result.map_err(|(name, error)| {
-            let message = error.to_string();
-            failed(&name, if error.is_node_specific() { mount_failure(&name, message) } else { message.into() })
+            failed(
+                &name,
+                if error.is_node_specific() { mount_failure(&name, error.to_string()) } else { error.diagnosis() },
+            )
         })
     }
 
@@ -250,15 +252,8 @@ impl Volumes {
         threads::blocking(work).await.expect("looking at files does not panic")
     }
 
-    /// The same with its ephemeral volumes in the data directory: what its eviction can free.
-    pub async fn evictable_size(&self, pod: &Pod) -> tree::Size {
-        let (own, directories) = (self.size(uid(pod)).await, self.storage.ephemeral_directories(pod));
-        let add = |sum: tree::Size, directory: PathBuf| {
-            let more = tree::size(&directory, u64::MAX);
-            tree::Size { bytes: sum.bytes + more.bytes, files: sum.files + more.files }
-        };
-        let work = move || directories.into_iter().fold(own, add);
-        threads::blocking(work).await.expect("looking at files does not panic")
+    pub fn claim_meter<'a>(&'a self, node: &'a str) -> ClaimMeter<'a> {
+        ClaimMeter::new(&self.storage, node)
     }
 
     pub fn releaser<'a>(&'a self, node: &'a str) -> Releaser<'a> {

@@ -48,6 +48,11 @@ pub enum Request {
     List(PathBuf),
     /// Returns the [`driver::Disk`] of a root.
     Inspect(PathBuf),
+    /// Returns the result of [`driver::measure`].
+    Measure {
+        volume: PathBuf,
+        device: u64,
+    },
 }
 
 /// A request in progress. Dropping it kills the helper.
@@ -134,5 +139,6 @@ fn execute(request: Request) -> Result<Value, Error> {
         Request::Delete(directory) => directory.delete().and_then(json),
         Request::List(root) => directory::list(&root).and_then(json),
         Request::Inspect(root) => driver::inspect(&root).and_then(json),
+        Request::Measure { volume, device } => driver::measure(&volume, device).and_then(json),
     }
 }

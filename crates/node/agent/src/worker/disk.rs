@@ -13,7 +13,7 @@ use api::cause::Diagnosis;
 use chrono::{TimeDelta, Utc};
 
 use super::Worker;
-use crate::node::residents::Notice;
+use crate::node::residents::{Blame, Notice};
 use crate::types::Role;
 
 /// Starts within this time share a probe.
@@ -33,7 +33,7 @@ impl Worker {
         let why = self.locate(fault.diagnosis()).reworded(|why| format!("The node {why}"));
         let is_lasting = (Utc::now() - fault.since).to_std().is_ok_and(|age| age >= fault.grace());
         if is_lasting && self.has_started() && self.belongs_to_job() && self.member(index).role != Role::Ephemeral {
-            self.leave(Notice { why: why.message, for_the_node: true });
+            self.leave(Notice { why: why.message, blame: Blame::Node });
         } else {
             self.lives.iter_mut().for_each(|life| life.sandbox_error = None);
             self.hold(index, why, RETRY);

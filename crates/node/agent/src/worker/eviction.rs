@@ -8,7 +8,7 @@ use super::Worker;
 use super::life::{DISRUPTION, TURNED_OUT};
 use crate::node::allocation::is_scheduled;
 use crate::node::eviction;
-use crate::node::residents::Notice;
+use crate::node::residents::{Blame, Notice};
 use crate::types::EVICTED;
 
 impl Worker {
@@ -19,12 +19,16 @@ impl Worker {
         (status.reason, status.causes, status.message) = (EVICTED.to_owned(), why.stored(), why.message);
     }
 
-    pub(super) fn leave(&mut self, Notice { why, for_the_node }: Notice) {
-        if for_the_node {
+    pub(super) fn leave(&mut self, Notice { why, blame }: Notice) {
+        if blame != Blame::Pod {
             self.disrupt(&why);
         }
-        // Only its own storage limits evict a Pod that the node has room for.
-        self.evict(Diagnosis::new(why, if for_the_node { CauseType::Other } else { CauseType::StorageLimit }));
+        let cause = match blame {
+            Blame::Pod => CauseType::StorageLimit,
+            Blame::Node => CauseType::Other,
+            Blame::Others => CauseType::DiskFilledByOthers,
+        };
+        self.evict(Diagnosis::new(why, cause));
     }
 
     /// Sets the condition by which a Job's podFailurePolicy tells this end from a fault of the program.

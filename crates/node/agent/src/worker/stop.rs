@@ -11,7 +11,7 @@ use super::Worker;
 use super::decide::{Overdue, overdue};
 use super::life::{DISRUPTION, TURNED_OUT};
 use crate::launch::stop_signal;
-use crate::node::residents::Notice;
+use crate::node::residents::{Blame, Notice};
 use crate::types::{DEADLINE_EXCEEDED, EVICTED, Role, StartId, UNHEALTHY, spec};
 
 /// After the deadline signal, the stop signal follows when one such part of the grace period is left.
@@ -124,7 +124,7 @@ impl Worker {
             return;
         }
         if let Some(Interruption { message, is_disruption, .. }) = self.recorded_interruption(EVICTED) {
-            self.leave(Notice { why: message, for_the_node: is_disruption });
+            self.leave(Notice { why: message, blame: if is_disruption { Blame::Node } else { Blame::Pod } });
         }
     }
 }

@@ -13,7 +13,7 @@ use tokio::sync::oneshot::Receiver;
 use super::life::{self, Life};
 use super::mailbox::News;
 use super::{Finished, ORPHAN_GRACE, Worker, decide, ephemeral, status};
-use crate::node::residents::Notice;
+use crate::node::residents::{Blame, Notice};
 use crate::report::Answer;
 use crate::sandbox::Sandboxes;
 use crate::types::{members, spec};
@@ -63,7 +63,7 @@ impl Worker {
         if was_stopping && !self.is_ending() && !self.has_ended() {
             // Its containers have had their stop signal, so an exit code of 0 no longer means that the work is done.
             let why = "The Pod was terminating when a restore undid its deletion".to_owned();
-            self.leave(Notice { why, for_the_node: true });
+            self.leave(Notice { why, blame: Blame::Node });
         }
     }
 

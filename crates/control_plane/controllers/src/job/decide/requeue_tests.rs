@@ -276,6 +276,15 @@ fn what_agents_report_tells_a_nodes_failure_from_the_programs() {
 }
 
 #[test]
+fn an_eviction_is_a_node_failure_only_if_others_have_filled_the_disk() {
+    for (cause, expected) in [("DiskFilledByOthers", true), ("StorageLimit", false), ("Other", false)] {
+        let text = json!({"phase": "Failed", "reason": "Evicted", "causes": [{"type": cause}]}).to_string();
+        let status = api::proto::json::decode(text.as_bytes()).unwrap().value;
+        assert_eq!(requeue::node_failure(&Default::default(), &status).is_some(), expected, "{cause}");
+    }
+}
+
+#[test]
 fn preempting_a_pod_does_not_hide_the_failure_of_its_node() {
     for (preempted_at, has_crashed) in [(45, true), (55, true), (45, false)] {
         let [_, mut world] = both(2, json!({"activeDeadlineSeconds": 50}));

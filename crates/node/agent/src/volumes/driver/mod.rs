@@ -20,7 +20,9 @@ use std::fs::{self, File};
 use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
+use std::time::{Duration, SystemTime};
 
+use images::tree;
 use nix::errno::Errno;
 use nix::mount::{MntFlags, umount2};
 use proto::core_v1::HostPathVolumeSource;
@@ -121,6 +123,28 @@ pub fn inspect(root: &Path) -> Result<Disk, Error> {
     let disk = nix::sys::statvfs::statvfs(root).map_err(Error::at(root))?;
     let is_short = disk.blocks_available() < disk.blocks() / 10 || disk.files_available() < disk.files() / 20;
     Ok(Disk { device: fs::metadata(root).map_err(Error::at(root))?.dev(), is_short })
+}
+
+/// What a volume holds.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub struct Content {
+    pub bytes: u64,
+    pub files: u64,
+    /// The latest ctime of its files. Unlike an mtime, a program cannot set that.
+    pub changed_at: SystemTime,
+}
+
+/// `None` if the volume is not on this `device`.
+pub fn measure(volume: &Path, device: u64) -> Result<Option<Content>, Error> {
+    if fs::metadata(volume).map_err(Error::at(volume))?.dev() != device {
+        return Ok(None);
+    }
+    let mut latest = Duration::ZERO;
+    let size = tree::visit(volume, u64::MAX, |file| {
+        let changed = Duration::new(file.ctime().try_into().unwrap_or(0), file.ctime_nsec().try_into().unwrap_or(0));
+        latest = latest.max(changed);
+    });
+    Ok(Some(Content { bytes: size.bytes, files: size.files, changed_at: SystemTime::UNIX_EPOCH + latest }))
 }
 
 /// The volume itself and the mounts below it, which containers see too.

@@ -12,6 +12,7 @@ use std::fs::{self, DirBuilder};
 use std::io;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
+use std::time::SystemTime;
 
 use atomic_file::{DEFAULT_MODE, Durability, write_atomic};
 use parking_lot::Mutex;
@@ -74,6 +75,11 @@ impl Attachments {
 
     pub fn of(&self, pod_uid: &str) -> Option<PodAttachments> {
         self.pods.lock().get(pod_uid).cloned()
+    }
+
+    /// When the set-up of the Pod's last volume ended, which is before its containers could write.
+    pub fn recorded_at(&self, pod_uid: &str) -> Option<SystemTime> {
+        fs::metadata(self.directory.join(pod_uid).join(RECORD)).ok()?.modified().ok()
     }
 
     /// Whether any Pod but `except` holds a volume that matches.

@@ -14,12 +14,14 @@ mod reclaim;
 mod resolve;
 mod roots;
 mod set_up;
+mod usage;
 
 use client::Recorder;
 
 pub use pressure::Releaser;
 pub use resolve::is_persistent;
 pub use set_up::{Available, Progress, Storage};
+pub use usage::{ClaimMeter, ClaimUsage, Fate};
 
 /// Deletes released volumes and reports orphaned ones. Never returns.
 pub async fn run(storage: &Storage, node: &str, recorder: Option<Recorder>) {

@@ -10,12 +10,12 @@ use std::time::Duration;
 use api::meta::{Object, key_of};
 use api::{condition, volumes};
 use client::ListOptions;
-use proto::core_v1::{PersistentVolume, Pod, PodCondition};
+use proto::core_v1::{PersistentVolume, Pod, PodCondition, Volume};
 use tokio::time::{sleep, timeout};
 
 use super::set_up::Storage;
 use crate::types::{spec, uid};
-use crate::volumes::driver::directory::{DEFAULT_ROOT, Marker, RootKind};
+use crate::volumes::driver::directory::{DEFAULT_ROOT, Marker};
 use crate::volumes::driver::{self, Disk, Driver};
 use crate::volumes::subprocess::{Call, Request};
 
@@ -61,19 +61,13 @@ impl<'a> Releaser<'a> {
             return Ok(());
         }
         let markers = response(&mut self.listings, root, Request::List).await.unwrap_or_default();
-        let field_selector = format!("spec.nodeName={},status.phase=Failed", self.node);
-        let mut pods =
-            self.storage.client.list::<Pod>(ListOptions { field_selector, ..Default::default() }).await?.items;
-        pods.sort_by_key(Object::created_at);
-        for pod in &pods {
-            for volume in &spec(pod).volumes {
-                let claim = volumes::claim_name(pod.name(), volume).filter(|_| volumes::is_ephemeral(volume));
-                let Some(claim) = claim.map(|claim| key_of(pod.namespace(), &claim)) else { continue };
+        for pod in &self.storage.failed_pods(self.node).await? {
+            for (volume, claim) in unreleased(pod) {
                 for marker in &markers {
                     if marker.claim != claim {
                         continue;
                     }
-                    match self.release(pod, &volume.name, marker).await {
+                    match self.release(pod, &volume, marker).await {
                         Ok(true) if self.is_short(root, is_data_short).await != Some(true) => return Ok(()),
                         // A node may no longer read a shared volume whose claim is gone.
                         Err(error) if !error.is_not_found() && error.reason() != "Forbidden" => return Err(error),
@@ -100,8 +94,7 @@ impl<'a> Releaser<'a> {
         let (client, kind) = (&self.storage.client, volumes::pressure_condition(name));
         let volume = || client.get::<PersistentVolume>("", &marker.volume);
         let uses = |driver: &Driver| matches!(driver, Driver::Directory(used) if used.id == marker.id);
-        if pod.status.as_ref().is_some_and(|status| condition::is_true(&status.conditions, &kind))
-            || self.storage.attachments.any(uid(pod), |other| uses(&other.driver))
+        if self.storage.attachments.any(uid(pod), |other| uses(&other.driver))
             || !volumes::is_disposable(&volume().await?)
         {
             return Ok(false);
@@ -124,7 +117,7 @@ impl<'a> Releaser<'a> {
 }
 
 /// Starts a helper for the root, unless one is still at work. `None` if it fails or needs longer.
-async fn response<T: serde::de::DeserializeOwned>(
+pub(super) async fn response<T: serde::de::DeserializeOwned>(
     calls: &mut HashMap<PathBuf, Call<T>>,
     root: &Path,
     request: fn(PathBuf) -> Request,
@@ -137,14 +130,23 @@ async fn response<T: serde::de::DeserializeOwned>(
 }
 
 impl Storage {
-    /// The directories of the Pod's ephemeral volumes in the agent's data directory.
-    pub fn ephemeral_directories(&self, pod: &Pod) -> Vec<PathBuf> {
-        let attachments = self.attachments.of(uid(pod)).unwrap_or_default();
-        let ephemeral = spec(pod).volumes.iter().filter(|volume| volumes::is_ephemeral(volume));
-        let directories = ephemeral.filter_map(|volume| match &attachments.get(&volume.name)?.driver {
-            Driver::Directory(it) if it.root_kind == RootKind::Default => Some(self.roots.locate(it).root.join(&it.id)),
-            _ => None,
-        });
-        directories.collect()
+    /// The Pods that have failed on this node, oldest first.
+    pub(super) async fn failed_pods(&self, node: &str) -> Result<Vec<Pod>, client::Error> {
+        let field_selector = format!("spec.nodeName={node},status.phase=Failed");
+        let mut pods = self.client.list::<Pod>(ListOptions { field_selector, ..Default::default() }).await?.items;
+        pods.sort_by_key(Object::created_at);
+        Ok(pods)
     }
+}
+
+/// The ephemeral volumes of a failed Pod whose release has not been requested, each by its name and the key of its claim.
+pub(super) fn unreleased(pod: &Pod) -> Vec<(String, String)> {
+    let conditions = pod.status.as_ref().map_or(&[][..], |status| &status.conditions[..]);
+    let describe = |volume: &Volume| {
+        let is_requested = condition::is_true(conditions, &volumes::pressure_condition(&volume.name));
+        let claim =
+            volumes::claim_name(pod.name(), volume).filter(|_| volumes::is_ephemeral(volume) && !is_requested)?;
+        Some((volume.name.clone(), key_of(pod.namespace(), &claim)))
+    };
+    spec(pod).volumes.iter().filter_map(describe).collect()
 }
