@@ -179,20 +179,26 @@ fn what_a_task_writes_after_a_save_continues_with_it() {
 }
 
 #[test]
-fn output_that_could_not_be_stored_is_known_to_be_missing() {
+fn output_that_could_not_be_stored_is_written_again() {
     let mut site = Site::start();
-    let script = "[ -e state/step ] && exit
-        echo one > state/step; await evaluate; echo best > out/best; sleep 600";
+    let script = "step=$(cat state/step || echo none); echo $step >> $SITE/journal; [ $step != two ] || exit 0
+        [ $step = one ] || { echo one > state/step; await second; }
+        echo two > state/step; await evaluate; echo best > out/best; await end";
     site.submit("--requeue --collect out/", script);
     site.wait_until_stored("state/step", "one");
+    site.release("second");
+    site.wait_until_stored("state/step", "two");
     site.fill_quota();
     site.release("evaluate");
     site.wait_for_why(&["its latest collected files are not stored"]);
     site.crash();
     site.admin.delete("resourcequota", "full");
+    site.release("end");
     site.boot();
     ends(&site.admin, "job", "Complete");
-    assert_has(&site.user.run("job download job results").stderr, &[api::checkpoint::INCOMPLETE]);
+    assert_eq!(site.journal(), "none\none\n");
+    let download = site.user.run("job download job results");
+    assert_eq!((download.stderr.as_str(), site.user.read("results/out/best").as_str()), ("", "best\n"));
 }
 
 #[test]

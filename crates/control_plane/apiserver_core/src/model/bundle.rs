@@ -81,6 +81,9 @@ pub struct Bundle {
     pub fallback: Option<Fallback>,
     #[serde(skip_serializing_if = "is_default")]
     pub displaced: Displaced,
+    /// Of a copy: the number of an amendment that was begun and is not sealed, or 0. Its task has written output that no bundle has.
+    #[serde(skip_serializing_if = "is_default")]
+    pub unsealed_amendment: u32,
     /// One of a Job's results has it, once the history no longer has the Job.
     #[serde(skip_serializing_if = "is_default")]
     pub outcome: Option<Outcome>,

@@ -23,6 +23,7 @@ use proto::raftsman_v1::{
 use super::eviction::{evicted_indexes, eviction_notice};
 use super::gangs::{self, Unmatched};
 use super::kept::{amendment, kept};
+use super::outdated;
 use super::retention::{Kind, groups};
 use super::service::{Files, namespaces};
 use super::uses::Uses;
@@ -168,6 +169,7 @@ impl Files {
         // Only the records of this page are decoded.
         let entries = self.handles.caches.side.entries(&bundle::key(&namespace_uid, &prefix));
         let tasks = entries.chunk_by(|a, b| Id::of_key(&a.0).index == Id::of_key(&b.0).index);
+        let all = OnceCell::new();
         let of_gang = OnceCell::new();
         let none = Unmatched::default();
         // A task that is repeated keeps its earlier files until it succeeds again, but they are not its result.
@@ -180,14 +182,14 @@ impl Files {
         let results = tasks.filter(|task| is_wanted(Id::of_key(&task[0].0).index)).filter_map(|task| {
             let records = task.iter().filter_map(|(key, _)| records::get(&self.handles.caches, key).ok()?);
             let records = Vec::from_iter(records.filter(|record| !is_replaced(record)));
-            let unmatched = match records.iter().find_map(gangs::attempt_of) {
-                Some(_) => of_gang.get_or_init(|| Unmatched::among(&self.records(&namespace_uid, &group))),
-                None => &none,
-            };
+            let is_rank = records.iter().any(|record| gangs::attempt_of(record).is_some());
+            let peers: &Vec<Record<Bundle>> =
+                if is_rank { all.get_or_init(|| self.records(&namespace_uid, &group)) } else { &records };
+            let unmatched = if is_rank { of_gang.get_or_init(|| Unmatched::among(peers)) } else { &none };
             let kept = kept(&records, unmatched);
             let others = kept.len().checked_sub(1)?;
             let listed = if lists_all { &kept[..] } else { &kept[..1] };
-            let ahead = unmatched.ahead(listed);
+            let ahead = outdated::ahead(&kept, unmatched, peers, |record| self.has_ended(namespace, record));
             let describe = |(at, record): (usize, &Record<Bundle>)| {
                 let is_unmatched = at < ahead || (record.value.is_copy() && unmatched.contains(record));
                 let amendment = amendment(&records, split_key(&record.key).1).map(|later| CheckpointAmendment {

@@ -159,8 +159,9 @@ impl Files {
         Ok(progress(&id, missing.into_values(), false))
     }
 
-    /// Records that the collected files of the copy `amended` are no longer the latest. If those of `id` are never sealed, are
-    /// evicted, or are unknown to an older agent, the task then does not take the earlier ones for complete.
+    /// Records that the collected files of the copy `amended` are no longer the latest. If those of `id` are never sealed, the
+    /// task [goes back](super::outdated). If they are evicted, or unknown to an older agent, it does not take the earlier ones for
+    /// complete.
     async fn mark_outdated(&self, namespace: &Namespace, amended: &str, id: &str) -> Result<(), StatusError> {
         let id = Id::parse(id);
         let task = self.records(&namespace.uid, &files::result_bundle(id.group, id.index, ""));
@@ -169,9 +170,13 @@ impl Files {
             is_earlier_amendment || split_key(&record.key).1 == amended
         };
         let mark = |old: Option<Bundle>| {
-            let marked = old.and_then(|mut bundle| {
-                bundle.checkpoint.as_mut().filter(|checkpoint| !checkpoint.incomplete)?.incomplete = true;
-                Some(bundle)
+            let marked = old.and_then(|old| {
+                let mut bundle = old.clone();
+                bundle.checkpoint.as_mut()?.incomplete = true;
+                if !bundle.is_collected() {
+                    bundle.unsealed_amendment = bundle.unsealed_amendment.max(id.copy);
+                }
+                (bundle != old).then_some(bundle)
             });
             Ok((marked.map_or(Update::Keep, Update::Put), ()))
         };
@@ -179,6 +184,23 @@ impl Files {
             self.handles.records().update(&record.key, mark).await?;
         }
         Ok(())
+    }
+
+    /// Records that an amendment is sealed. Once its Pod has ended, the mark stays, because a rank may have gone back already.
+    async fn mark_amended(&self, namespace: &str, amendment: &Record<Bundle>) -> Result<(), StatusError> {
+        let Some(amended) = amendment.value.amends() else { return Ok(()) };
+        let number = Id::of_key(&amendment.key).copy;
+        let mark = |old: Option<Bundle>| {
+            let copy = old.filter(|copy| copy.unsealed_amendment == number && !self.has_ended(namespace, amendment));
+            Ok((copy.map_or(Update::Keep, |copy| Update::Put(Bundle { unsealed_amendment: 0, ..copy })), ()))
+        };
+        self.handles.records().update(&key(split_key(&amendment.key).0, amended), mark).await
+    }
+
+    /// Whether the Pod that has stored a bundle has ended.
+    pub(super) fn has_ended(&self, namespace: &str, record: &Record<Bundle>) -> bool {
+        let uid = Id::of_key(&record.key).pod_uid.unwrap_or_default();
+        self.unfinished_pod(namespace, &record.value.pod, uid).is_err()
     }
 
     /// This server's store, if it can accept bundles. The cache must be current.
@@ -334,14 +356,13 @@ impl Files {
             Ok((update, ()))
         };
         self.handles.records().update(&record.key, seal).await?;
+        Box::pin(self.mark_amended(&at.namespace, &record)).await?;
         if let Some(sealed) = self.current(&record.key, &record.value.directory) {
             self.offer(&sealed).await?;
             objects.describe(&sealed).await;
         }
         // Once the Pod has ended, its replacement needs them.
-        let is_running =
-            || self.unfinished_pod(&at.namespace, &record.value.pod, id.pod_uid.unwrap_or_default()).is_ok();
-        if !record.value.displaced.ids.is_empty() && !record.value.partial && is_running() {
+        if !record.value.displaced.ids.is_empty() && !record.value.partial && !self.has_ended(&at.namespace, &record) {
             Box::pin(self.evict_displaced(&at.namespace, &record.value.displaced)).await?;
         }
         // A task can store thousands of checkpoints between two sweeps.

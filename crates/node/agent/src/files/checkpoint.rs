@@ -9,6 +9,9 @@
 //!  +---- C <-- D      rewinds: 1
 //! ```
 //!
+//! The servers list a copy as `unmatched` if the collected files that its task wrote after it never arrived. The attempt then starts
+//! from the link before it, and writes them again.
+//!
 //! Each rank of a gang adds a link for every attempt, even without anything new. That tells the servers which attempts are whole.
 
 use std::path::Path;
@@ -336,6 +339,19 @@ mod tests {
             let origin =
                 choose(alone(&chain(&[("a", "")], 0)), &FilesCheckpoint::default(), job.into()).unwrap().origin;
             assert_eq!((origin.sequence, origin.continuations), (8, continuations));
+        }
+    }
+
+    #[test]
+    fn a_task_skips_a_copy_whose_later_output_is_missing() {
+        for (links, expected) in [(&[("b", "a"), ("a", "")][..], "a"), (&[("a", "")], "")] {
+            let mut chain = chain(links, 0);
+            chain[0].unmatched = true;
+            let copy = chain[0].checkpoint.as_mut().unwrap();
+            copy.copy = 1;
+            copy.incomplete = true;
+            let origin = choose(alone(&chain), &FilesCheckpoint::default(), "job".into()).unwrap().origin;
+            assert_eq!((origin.parent.as_str(), origin.incomplete), (expected, false));
         }
     }
 
