@@ -11,6 +11,8 @@ pub const RESOURCE: &str = "files";
 pub const QUOTA: &str = "raftsman.io/files";
 /// The reason of the API error for a namespace or server without room.
 pub const FULL: &str = "FilesFull";
+/// A cause of that error: a task's results exceed a whole limit, so waiting cannot help.
+pub const TOO_LARGE: &str = "FilesTooLarge";
 
 /// The Pod condition that is False while the node stores the results, and True when they are durable.
 pub const STORED_CONDITION: &str = "raftsman.io/FilesStored";
@@ -33,8 +35,10 @@ pub const STDIN_FILE: &str = "stdin";
 /// The image that every agent has, with only the embedded runtime in it.
 pub const TOOLS_IMAGE: &str = "raftsman.io/tools";
 
-/// How long a node keeps a directory whose files it could not store.
-pub const KEPT_HOURS: i64 = 24;
+/// The Jobs that one `CheckJobs` request may name.
+pub const CHECKED_JOBS_MAX: usize = 1000;
+/// The cluster version from which every server knows that request.
+pub const CHECKED_JOBS_SINCE: u32 = 6;
 /// The uploads of one volume.
 pub const UPLOADS_MAX: usize = 16;
 /// The collected paths of one volume.

@@ -8,9 +8,10 @@ use http::uri::PathAndQuery;
 use parking_lot::Mutex;
 use prost::Message;
 use proto::raftsman_v1::{
-    BeginBundleRequest, BundleIndex, BundleProgress, BundleRef, ChunkData, DeleteFilesRequest, DeleteFilesResponse,
-    ListFilesRequest, ListFilesResponse, ListResultsRequest, ListResultsResponse, PutChunkRequest, PutChunkResponse,
-    ReadChunkRequest, ReleaseResultsRequest, ReleaseResultsResponse, SkipCheckpointRequest, SkipCheckpointResponse,
+    BeginBundleRequest, BundleIndex, BundleProgress, BundleRef, CheckJobsRequest, CheckJobsResponse, ChunkData,
+    DeleteFilesRequest, DeleteFilesResponse, ListFilesRequest, ListFilesResponse, ListResultsRequest,
+    ListResultsResponse, PutChunkRequest, PutChunkResponse, ReadChunkRequest, ReleaseResultsRequest,
+    ReleaseResultsResponse, SkipCheckpointRequest, SkipCheckpointResponse,
 };
 use tokio::time::timeout;
 
@@ -52,6 +53,11 @@ impl Client {
     /// Makes the next attempt of a task start from an older checkpoint.
     pub async fn skip_checkpoint(&self, request: SkipCheckpointRequest) -> Result<SkipCheckpointResponse, Error> {
         self.read(PathAndQuery::from_static("/raftsman.v1.FileService/SkipCheckpoint"), request).await
+    }
+
+    /// Which of the Jobs for which a node keeps files are gone.
+    pub async fn check_jobs(&self, request: CheckJobsRequest) -> Result<CheckJobsResponse, Error> {
+        self.read(PathAndQuery::from_static("/raftsman.v1.FileService/CheckJobs"), request).await
     }
 
     /// One page of a namespace's uploads and results.

@@ -143,7 +143,7 @@ types! {
     // Of file transfers.
     FetchingFiles { counts_nodes: false },
     TransferRetrying { counts_nodes: false },
-    /// Nothing could be stored for an hour.
+    /// Nothing could be stored for as long as the node tries.
     TransferStalled { counts_nodes: false },
     NodeDiskFull { counts_nodes: false },
     /// The node no longer has the Pod's files.
@@ -207,6 +207,8 @@ types! {
 
     /// The namespace or the servers have no room for more files.
     FilesFull { counts_nodes: false },
+    /// A task's results exceed the whole limit of their namespace or of the cluster.
+    FilesTooLarge { counts_nodes: false },
 
     /// Counts the seconds of `stallDeadlineSeconds`.
     StallDeadline { counts_nodes: false },
@@ -216,6 +218,10 @@ types! {
     MemoryUnavailable { counts_nodes: false },
     /// Names a resource of which the workload requests more than its queue could ever get.
     QueueQuotaTooSmall { counts_nodes: false },
+    /// The node is temporary, so it gets no lasting local volume.
+    TemporaryNode { counts_nodes: true },
+    /// The Pod was evicted from a disk that other data than its own had filled.
+    DiskFilledByOthers { counts_nodes: false },
 }
 
 impl CauseType {

@@ -69,6 +69,7 @@ kinds! {
     DeviceMissing: Warning,
     EncryptionIncomplete: Warning,
     EvictionPaused: Warning,
+    FilesFull: Warning,
     FilesLost: Warning,
     FilesNearlyFull: Warning,
     FilesUncopied: Warning,

@@ -156,6 +156,13 @@ fn files(cluster: &ClusterStatus) -> Vec<Finding> {
         );
         findings.push(Finding::new(Kind::FilesLost, message));
     }
+    if !cluster.jobs_without_room.is_empty() {
+        let message = format!(
+            "tasks of these Jobs wait for room for their files: {}; `raftsman job why` names the limit that is reached",
+            names(cluster.jobs_without_room.clone())
+        );
+        findings.push(Finding::new(Kind::FilesFull, message));
+    }
     if let Some(message) = uncopied_files(&cluster.uncopied_files) {
         let servers = cluster.uncopied_files.keys().cloned().map(Subject::Server);
         findings.push(Finding::new(Kind::FilesUncopied, message).about(servers));

@@ -8,7 +8,7 @@ use super::{Finding, RESUBMIT};
 use crate::advice::Command;
 use crate::cause::CauseType::*;
 use crate::cause::{Diagnosed, Diagnosis};
-use crate::files::{KEPT_HOURS, STORED_CONDITION, STORING};
+use crate::files::{STORED_CONDITION, STORING};
 use crate::job_state::JobState;
 use crate::meta::Object;
 use crate::{checkpoint, condition, text, time};
@@ -40,7 +40,7 @@ pub(super) fn add_storing(job: &Job, found: Finding) -> Finding {
     };
     let why = waiting.diagnosis();
     let line = storing_line(&why.message);
-    let next_step = transfer_step(job, &why);
+    let next_step = storing_step(job, &why);
     if found.line.is_empty() {
         return Finding::new(STORING, line, next_step).because(&why);
     }
@@ -73,6 +73,19 @@ pub(super) fn transfer_step(job: &Job, why: &Diagnosis) -> String {
     } else {
         "It continues by itself when the transfer is complete.".to_owned()
     }
+}
+
+pub(super) fn storing_step(job: &Job, why: &Diagnosis) -> String {
+    let step = transfer_step(job, why);
+    if why.has(TransferRetrying) && job.spec.as_ref().is_some_and(crate::files::collects) {
+        format!("{step} It keeps the results of a finished task, which {} gets.", rescue(job))
+    } else {
+        step
+    }
+}
+
+fn rescue(job: &Job) -> Command {
+    Command::on("raftsman job download", job.name(), job.namespace()).words("--rescue")
 }
 
 fn list(job: &Job) -> Command {
@@ -113,8 +126,7 @@ fn with_rescue(job: &Job, why: &Diagnosis, step: String) -> String {
     if why.has_any(&[FilesLost, SimulatedNode, crate::cause::CauseType::NodeDisk]) {
         return step;
     }
-    let rescue = Command::on("raftsman job download", job.name(), job.namespace()).words("--rescue");
-    format!("The node keeps the task's directory for up to {KEPT_HOURS} hours: get it with {rescue}. {step}")
+    format!("The node keeps the task's directory: get it with {}. {step}", rescue(job))
 }
 
 pub(super) fn checkpoint_step(job: &Job, why: &Diagnosis) -> String {
@@ -139,6 +151,10 @@ fn collect_remedy(job: &Job, why: &Diagnosis) -> String {
         "The task has to run again.".to_owned()
     } else if why.has(SimulatedNode) {
         "Run the Job on a node with real containers.".to_owned()
+    } else if why.has(FilesTooLarge) {
+        format!(
+            "Collect less, or have an administrator raise that limit. The node then stores the files for {partial}."
+        )
     } else if why.has(TransferStalled) {
         format!("{} The node then stores the files for {partial}.", remedy(job, why))
     } else {

@@ -63,6 +63,14 @@ pub fn since(job: &Job, now: Instant) -> Option<Instant> {
     affects_any_pod_since(job).filter(|_| why::state(job, now) == JobState::Waiting)
 }
 
+/// Since when a Pod of the Job cannot store its files. It waits until somebody helps, also while other Pods run or the Job is
+/// suspended.
+pub fn storing_since(job: &Job) -> Option<Instant> {
+    let is_open = matches!(JobState::of(job), JobState::Waiting | JobState::Running | JobState::Suspended);
+    let waiting = job.status.as_ref()?.waiting.as_ref().filter(|waiting| waiting.reason == reason::STORING_FILES)?;
+    time::opt(&waiting.since).filter(|_| is_open && waiting.diagnosis().has(CauseType::TransferRetrying))
+}
+
 fn affects_any_pod_since(job: &Job) -> Option<Instant> {
     let is_open = matches!(JobState::of(job), JobState::Waiting | JobState::Running);
     let status = job.status.as_ref().filter(|_| is_open)?;

@@ -269,7 +269,7 @@ fn obstructed(job: &Job, reason: &str, why: &Diagnosis) -> Finding {
             unsent_data::DRAINING_STEP.to_owned(),
         ),
         FETCHING => (format!("waits for its node to fetch files: {message}"), files::transfer_step(job, why)),
-        STORING => (files::storing_line(message), files::transfer_step(job, why)),
+        STORING => (files::storing_line(message), files::storing_step(job, why)),
         _ => (format!("cannot start a container: {message}"), remedy::container(job, why)),
     };
     let found = Finding::new(reason, line, step).because(why);

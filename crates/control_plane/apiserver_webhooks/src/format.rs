@@ -48,6 +48,7 @@ fn title(event: &Event) -> String {
         EventType::Recovered => format!("{subject} recovered"),
         EventType::Late => format!("{subject} is late"),
         EventType::Missed => format!("{subject} missed its schedule"),
+        EventType::Stuck if event.data.reason == api::files::STORING => format!("{subject} cannot store its files"),
         EventType::Stuck => format!("{subject} cannot start"),
         EventType::Succeeded => format!("{subject} succeeded"),
         EventType::Test => "Raftsman webhook test".to_owned(),

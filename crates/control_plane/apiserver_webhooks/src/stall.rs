@@ -9,7 +9,7 @@ use api::meta::Object;
 use api::schedule::{self, Schedule};
 use api::time::{self, Instant};
 use api::verdict::{self, Verdict};
-use api::why::obstacle::since as obstacle;
+use api::why::obstacle::{since as obstacle, storing_since};
 use api::{cron_records, cron_run};
 use chrono::TimeDelta;
 use proto::batch_v1::{CronJob, Job, JobDependency, JobVerdict};
@@ -56,8 +56,13 @@ pub(super) fn awaits_dependencies(job: &Job) -> bool {
     })
 }
 
-/// The root causes that keep a Job from starting. `cron_job` is its own.
+/// The root causes that keep a Job from starting, or from storing its files. `cron_job` is its own.
 pub(super) fn find(job: &Job, cron_job: Option<&CronJob>, namespace: &dyn Namespace, now: Instant) -> Vec<Stall> {
+    if let Some(since) = storing_since(job) {
+        // It is one cause, whether or not other tasks still run.
+        let root = JobVerdict { verdict: Verdict::Waiting.word().to_owned(), ..verdict::of(job, now) };
+        return vec![Stall::new(root, since)];
+    }
     let Some(created) = job.created_at().filter(|_| is_open(job)) else { return Vec::new() };
     if !awaits_dependencies(job) {
         return obstacle(job, now).map(|since| Stall::new(verdict::of(job, now), since)).into_iter().collect();
@@ -188,6 +193,19 @@ mod tests {
             let stalls = find(&after("c", "b"), None, &jobs, at(10));
             let found: Vec<_> = stalls.iter().map(|it| (&*it.root.job, &*it.root.verdict, it.since)).collect();
             assert_eq!(found, Vec::from_iter(expected.map(|(verdict, since)| ("a", verdict, at(since)))));
+        }
+    }
+
+    #[test]
+    fn a_task_that_cannot_store_its_results_is_stuck_although_others_run() {
+        for (cause, expected) in [(CauseType::TransferRetrying, vec![("Waiting", at(7))]), (CauseType::Other, vec![])] {
+            let mut job = waiting(api::files::STORING, "");
+            let status = job.status.as_mut().unwrap();
+            status.active = 100;
+            status.waiting.as_mut().unwrap().causes.push(cause.into());
+            let stalls = find(&job, None, &Vec::<Job>::new(), at(10));
+            let found: Vec<_> = stalls.iter().map(|stall| (&*stall.root.verdict, stall.since)).collect();
+            assert_eq!(found, expected);
         }
     }
 

@@ -147,7 +147,7 @@ impl Watch {
             let obstacles = earlier.map(|(_, seen)| seen.obstacles).unwrap_or_default();
             let (namespace, mut seen) =
                 (job.namespace(), Seen { revision: object.revision(), until: None, causes: Vec::new(), obstacles });
-            if why::state(&job, now) == JobState::Waiting {
+            if why::state(&job, now) == JobState::Waiting || why::obstacle::storing_since(&job).is_some() {
                 if others.namespace != namespace {
                     others = Cached::new(handles, namespace);
                 }
@@ -219,7 +219,10 @@ fn event(
         return None;
     }
     let (mut data, root) = (Details::of_job(job, cron_job, now).explained(why::with_causes(job, now)), &stall.root);
-    if !is_own {
+    if is_own {
+        // The webhook's notes go by the event's verdict, and later checks by that of the root cause.
+        data.verdict.clone_from(&root.verdict);
+    } else {
         let waited = duration::human(now - job.created_at()?);
         data.message = format!("has waited {waited} for {}, which {}", root.job, state_of(stall));
         if !root.uid.is_empty() {
@@ -238,6 +241,7 @@ fn event(
 fn state_of(Stall { root, .. }: &Stall) -> String {
     let state = match Verdict::stored(root) {
         Verdict::Running => "has not finished",
+        Verdict::Waiting if root.reason == api::files::STORING => "cannot finish",
         Verdict::Waiting => "cannot start",
         Verdict::Missed | Verdict::Rejected => "is missing",
         Verdict::Cancelled => "was cancelled",

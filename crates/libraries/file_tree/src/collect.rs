@@ -31,6 +31,8 @@ pub struct Warnings {
     kinds: BTreeMap<&'static str, (usize, Vec<String>)>,
     /// Whether the archive lacks data that the volume has.
     pub has_omissions: bool,
+    /// Whether a collected path has no files, or a symlink's target in the volume is left out. What was meant may be elsewhere.
+    pub has_gaps: bool,
 }
 
 impl Warnings {
@@ -147,6 +149,7 @@ impl Collector {
                 }
             }
             if !has_files {
+                warnings.has_gaps = true;
                 warnings.add("a collected path has no files", &root.name);
             }
         }
@@ -170,11 +173,14 @@ impl Collector {
                 (None, Some(source)) if source.is_file() => {
                     entry = describe(&Arc::new(Root { source, name: name.to_owned() }))?;
                 }
-                _ => warnings.add(
-                    "a symlink is stored without its target if that is missing, outside the volume, or a directory \
-                     that is not collected",
-                    name,
-                ),
+                (_, real) => {
+                    warnings.has_gaps |= real.is_some();
+                    warnings.add(
+                        "a symlink is stored without its target if that is missing, outside the volume, or a directory \
+                         that is not collected",
+                        name,
+                    );
+                }
             }
         }
         let children = if entry.kind == Kind::Directory { children(&path)? } else { Vec::new() };

@@ -30,4 +30,9 @@ impl Error {
     pub fn is_full(&self) -> bool {
         matches!(self, Error::Api(error) if error.reason() == api::files::FULL || error.has_cause(api::files::FULL))
     }
+
+    /// A task's results exceed a whole limit, so they will never have room.
+    pub fn is_too_large(&self) -> bool {
+        matches!(self, Error::Api(error) if error.has_cause(api::files::TOO_LARGE))
+    }
 }

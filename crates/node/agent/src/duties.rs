@@ -139,10 +139,21 @@ pub async fn run(
             sandboxes.run(recorder),
             traffic::hold_streams(&shared, &host),
             images.keep_clean(),
+            report_dropped_files(&shared, &host),
             watcher.run(&host, &shared),
         );
     };
     alongside(Box::pin(registration.hold(&shared, &unknown, Box::pin(registered))), Box::pin(local)).await
+}
+
+/// Never returns.
+async fn report_dropped_files(shared: &Shared, node: &str) {
+    loop {
+        for dropped in shared.containers.sandboxes.files.next_dropped().await {
+            shared.metrics.dropped_rescue(dropped.shortage.label());
+            shared.teller.files_dropped(node, &dropped);
+        }
+    }
 }
 
 async fn check_health(shared: &Shared, node: &str) {

@@ -3,6 +3,7 @@
 use client::{EventDraft, Recorder};
 use proto::core_v1::{Container, ObjectReference, Pod, PodSpec};
 
+use crate::files::{Dropped, Shortage};
 use crate::runtime::enforcement::Unenforced;
 use crate::types::{CANNOT_RUN, Cause, Condemned, Member, Restart, Role, Run, ephemeral, members, spec};
 
@@ -108,6 +109,25 @@ impl Teller {
         if let Some(recorder) = &self.recorder {
             recorder.record(EventDraft::warning(reference(pod, None), reason, message));
         }
+    }
+
+    /// The node no longer has the files of a Pod. That may be long gone, so the event is its Job's.
+    pub fn files_dropped(&self, node: &str, Dropped { origin, shortage }: &Dropped) {
+        let Some(recorder) = self.recorder.as_ref().filter(|_| !origin.job.is_empty()) else { return };
+        let job = ObjectReference {
+            kind: "Job".to_owned(),
+            api_version: "batch/v1".to_owned(),
+            namespace: origin.namespace.clone(),
+            name: origin.job.clone(),
+            uid: origin.job_uid.clone(),
+            ..ObjectReference::default()
+        };
+        let cause = match shortage {
+            Shortage::Disk => "its disk is short",
+            Shortage::Count => "it keeps too many newer ones",
+        };
+        let message = format!("Node {node} has deleted the unstored files of Pod {}, because {cause}", origin.pod);
+        recorder.record(EventDraft::warning(job, "RescueDropped", message));
     }
 
     /// About the node itself, whose name stands for its uid, as with a kubelet.

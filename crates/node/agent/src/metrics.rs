@@ -54,6 +54,7 @@ pub struct Metrics {
     pull_duration: Histogram,
     /// A counter in all but type: the library would append `_total` to the kubelet's name.
     evictions: Family<[Label; 1], Gauge>,
+    dropped_rescues: Family<[Label; 1], Counter>,
     renewals: Family<[Label; 1], Counter>,
     renewal_duration: Histogram,
     renewed_at: Gauge,
@@ -91,6 +92,9 @@ impl Metrics {
         let pull_duration = add(registry, "kubelet_image_pull_duration_seconds", Histogram::new(START_BUCKETS), help);
         let help = "Pods evicted by the node, by signal. The value only increases, so use it like a counter";
         let evictions = add(registry, "kubelet_evictions", Family::default(), help);
+        let help =
+            "Directories for a rescue and unstored partial results that were deleted early, by reason: disk or count";
+        let dropped_rescues = add(registry, "raftsman_agent_dropped_rescues", Family::default(), help);
         let help = "Attempts to renew the node's Lease, by result: success or error";
         let renewals = add(registry, "raftsman_agent_lease_renewals", Family::default(), help);
         let (help, buckets) = ("Duration of attempts to renew the node's Lease", Histogram::new(RENEWAL_BUCKETS));
@@ -110,6 +114,7 @@ impl Metrics {
             pulls,
             pull_duration,
             evictions,
+            dropped_rescues,
             renewals,
             renewal_duration,
             renewed_at,
@@ -129,6 +134,9 @@ impl Metrics {
         for is_success in [true, false] {
             self.pulls.get_or_create_owned(&result(is_success));
             self.renewals.get_or_create_owned(&result(is_success));
+        }
+        for reason in ["disk", "count"] {
+            self.dropped_rescues.get_or_create_owned(&[("reason", reason)]);
         }
         for signal in EVICTION_SIGNALS.into_iter().chain([STORAGE_LIMIT, EMPTY_DIR_LIMIT]) {
             self.evictions.get_or_create_owned(&[("eviction_signal", signal)]);
@@ -158,6 +166,10 @@ impl Metrics {
 
     pub fn evicted(&self, signal: &'static str) {
         self.evictions.get_or_create(&[("eviction_signal", signal)]).inc();
+    }
+
+    pub fn dropped_rescue(&self, reason: &'static str) {
+        self.dropped_rescues.get_or_create(&[("reason", reason)]).inc();
     }
 
     pub fn lease_renewal(&self, is_success: bool, took: Duration) {

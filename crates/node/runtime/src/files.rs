@@ -146,7 +146,13 @@ pub fn pack(directory: &Path, paths: &[&str], mode: Mode) -> u8 {
         return report(Err(error));
     }
     warnings.lines().for_each(|line| eprintln!("{line}"));
-    if mode.may_omit() && warnings.has_omissions { exit_codes::OMITTED } else { 0 }
+    if mode.may_omit() && warnings.has_omissions {
+        exit_codes::OMITTED
+    } else if mode == Mode::Complete && warnings.has_gaps {
+        exit_codes::HAS_GAPS
+    } else {
+        0
+    }
 }
 
 fn write_archive(directory: &Path, paths: &[&str], mode: Mode, warnings: &mut Warnings) -> Result<(), Error> {

@@ -8,3 +8,5 @@ pub const BAD_PATH: u8 = 3;
 pub const DISK_FULL: u8 = 4;
 /// A partial archive is valid, but lacks entries that exceed the limits.
 pub const OMITTED: u8 = 5;
+/// Results are valid, but a collected path has no files, or a symlink leads to a directory that is not collected.
+pub const HAS_GAPS: u8 = 6;

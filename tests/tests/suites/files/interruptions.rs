@@ -11,6 +11,7 @@ use tests::prerequisites::require_root;
 use tests::process::{Ran, assert_has, binary, top};
 use tests::quotas::quota;
 
+use super::fill_quota;
 use super::user::User;
 
 /// Counts the attempts of a task in `$n`.
@@ -123,11 +124,11 @@ fn a_stop_sends_the_chosen_signal_first_and_the_stop_signal_last() {
 fn a_pod_that_only_stores_its_results_holds_no_resource_quota() {
     let admin = Cluster::shared("storing-quota");
     let user = User::add(&admin);
-    admin.create(&quota("one", json!({"raftsman.io/files": "1", "pods": "1"})));
+    fill_quota(&admin, json!({"pods": "1"}));
     user.run("job run -d --name first --collect out -- echo result > out").ok();
     wait_for_text(&["waits for its results to be stored", "no room"], || user.run("job why first").stdout);
     user.run("job run --name second -- true").ok();
-    admin.delete("resourcequota", "one");
+    admin.delete("resourcequota", "full");
     ends(&admin, "first", "Complete");
 }
 
@@ -136,7 +137,7 @@ fn storing_results_does_not_count_toward_a_queues_run_time_limit() {
     let admin = Cluster::shared("storing-limit");
     let user = User::add(&admin);
     admin.raftsman(&["queue", "create", "storing-limit", "--cpu", "1", "--default-run-time", "20s"]).ok();
-    admin.create(&quota("one", json!({"raftsman.io/files": "1"})));
+    fill_quota(&admin, json!({}));
     let jobs = [("one", "--checkpoint state/"), ("array", "--array 2")];
     for (name, flags) in jobs {
         let flags = format!("--name {name} --queue storing-limit --cpu 10m --collect out {flags}");
@@ -144,7 +145,7 @@ fn storing_results_does_not_count_toward_a_queues_run_time_limit() {
         wait_for_text(&["no room"], || user.run(&format!("job why {name}")).stdout);
     }
     user.run("job run --name later --queue storing-limit --cpu 10m -- sleep 600").fails(124);
-    admin.delete("resourcequota", "one");
+    admin.delete("resourcequota", "full");
     for (name, count) in [("one", 1), ("array", 2)] {
         ends(&admin, name, "Complete");
         assert_eq!(pods(&admin, name).len(), count);

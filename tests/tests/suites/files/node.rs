@@ -13,7 +13,6 @@ use tests::jobs::pods;
 use tests::netns::mounts_below;
 use tests::patience::{eventually, seconds, wait_for_text, wait_until};
 use tests::process::{Ran, assert_has, binary, text};
-use tests::quotas::quota;
 use tests::turn::LIGHT;
 
 /// `mv` would fall back to copying.
@@ -239,7 +238,7 @@ fn success_waits_for_the_seal_across_restarts() {
     let mut cluster = Cluster::start(&[]);
     let (client, on_node) = (cluster.client(), cluster.data().join("agent/files"));
     let files = json!({"uploads": [upload(&client, "kept\n")], "collect": ["moved"]});
-    client.create(&quota("full", json!({"raftsman.io/files": "1"})));
+    super::fill_quota(&client, json!({}));
     let names = ["restarted", "rebooted", "unsynced", "deleted", "late"];
     names.iter().for_each(|name| client.create(&job(name, &files, RENAME, json!({}))));
     let [_, (_, rebooted), (_, unsynced), (deleted, _), (late, _)] =
@@ -266,7 +265,14 @@ fn success_waits_for_the_seal_across_restarts() {
     for name in ["deleted", "late"] {
         assert_eq!(partial(&client, name, "moved/a"), "kept\n");
     }
-    let is_empty = |name: &&str| fs::read_dir(on_node.join(name)).unwrap().next().is_none();
-    wait_until("only the cache is left", || ["pods", "spool", "drafts", "trash"].iter().all(is_empty));
-    assert_eq!(mounts_below(&on_node), Vec::<PathBuf>::new());
+    let count = |name: &str| fs::read_dir(on_node.join(name)).unwrap().count();
+    wait_until("only the cache and two rescues are left", || {
+        ["pods", "spool", "drafts", "trash"].map(count) == [0, 2, 0, 0]
+    });
+    assert_eq!(mounts_below(&on_node), mounts_below(&on_node.join("spool")));
+    for name in ["deleted", "late"] {
+        let directory = tempfile::tempdir().unwrap();
+        client.raftsman(&["job", "download", name, text(directory.path()), "--rescue"]).ok();
+        assert_eq!(read(&directory, "rescue/stdin"), "kept\n");
+    }
 }

@@ -2,9 +2,12 @@
 
 use serde_json::json;
 use tests::cluster::Cluster;
-use tests::patience::{until_ok, wait_for_text};
+use tests::jobs::{ends, pods};
+use tests::patience::{until_ok, wait_for_text, wait_until};
 use tests::process::assert_has;
+use tests::quotas::quota;
 
+use super::fill_quota;
 use super::user::User;
 
 #[test]
@@ -32,6 +35,74 @@ fn a_typo_in_collect_loses_nothing_even_after_the_job_is_deleted() {
     wait_for_text(&["cannot create"], || other.run(&foreign).fails(4));
     other.run("job run --name typo --collect a -- touch a").ok();
     assert_has(&other.run("job download typo --rescue").fails(1), &["no directory to rescue"]);
+}
+
+#[test]
+fn a_success_with_an_empty_collected_path_keeps_what_it_has_written() {
+    let user = User::add(&Cluster::shared("files-empty"));
+    user.write("code", "");
+    let flags = "--upload code --collect results/ --collect logs/";
+    let ran = user
+        .run(&format!("job run --name train {flags} -- touch logs/a; mkdir output; echo weights > output/model.pt"));
+    let download = user.run("job download train");
+    assert_eq!([ran.code, download.code], [Some(0); 2], "{ran} {download}");
+    for said in [ran.stderr, download.stderr, user.run("job why train").stdout] {
+        assert_has(&said, &["has no files", "--rescue"]);
+    }
+    until_ok(|| user.run("job download train --rescue"));
+    assert_eq!(user.read("train/rescue/output/model.pt"), "weights\n");
+
+    let idle = user.run(&format!("job run --name idle {flags} -- touch logs/a"));
+    assert!(idle.stderr.contains("has no files") && !idle.stderr.contains("--rescue"), "{idle}");
+    assert_has(&user.run("job download idle --rescue").fails(1), &["no directory to rescue"]);
+}
+
+#[test]
+fn results_that_can_never_fit_fail_at_once_and_stay() {
+    let admin = Cluster::shared("files-never-fit");
+    let user = User::add(&admin);
+    admin.create(&quota("small", json!({"raftsman.io/files": "100Ki"})));
+    let failed = user.run("job run --name large --collect out -- head -c 200K /dev/urandom > out").fails(120);
+    assert_has(&failed, &["can never fit", "102400 bytes", "raftsman.io/files", "--rescue"]);
+    user.run("job download large --rescue").ok();
+    assert_eq!(user.path("large/rescue/out").metadata().unwrap().len(), 200 << 10);
+}
+
+#[test]
+fn results_that_wait_for_room_are_reported_and_outlive_a_cancellation() {
+    let admin = Cluster::shared("files-waiting");
+    let user = User::add(&admin);
+    fill_quota(&admin, json!({}));
+    user.run("job run -d --name job --collect out -- echo result > out; echo more > other").ok();
+    wait_for_text(&["no room", "--rescue"], || user.run("job why job").stdout);
+    let status = admin.raftsman(&["status", "-o", "json"]);
+    assert_has(&status.stdout, &["FilesFull", &format!("{}/job", admin.namespace)]);
+    let pod = pods(&admin, "job").remove(0);
+    assert!(pod["status"]["podIP"].is_null() || pod["status"]["podIP"] == pod["status"]["hostIP"], "{pod}");
+    user.run("job download job early --rescue").ok();
+
+    user.run("job cancel job").ok();
+    ends(&admin, "job", "Failed");
+    until_ok(|| user.run("job download job late --rescue"));
+    assert_eq!(["early/rescue/other", "late/rescue/other"].map(|path| user.read(path)), ["more\n"; 2]);
+}
+
+#[test]
+fn a_rescue_survives_a_restart_and_goes_with_the_record_of_its_job() {
+    let mut cluster = Cluster::start(&[]);
+    let admin = cluster.client();
+    let [staying, leaving] = ["staying", "leaving"].map(|name| User::add(&admin.new_namespace(name)));
+    for user in [&staying, &leaving] {
+        user.run("job run --rm --name train --collect out/ -- echo weights > model").ok();
+    }
+    let spool = cluster.data().join("agent/files/spool");
+    let kept = || std::fs::read_dir(&spool).map_or(0, Iterator::count);
+    wait_until("both are kept", || kept() == 2);
+    admin.kubectl(&["delete", "namespace", "leaving"]).ok();
+    cluster.kill_and_restart(&[]);
+    wait_until("one is removed", || kept() == 1);
+    until_ok(|| staying.run("job download train --rescue"));
+    assert_eq!(staying.read("train/rescue/model"), "weights\n");
 }
 
 #[test]

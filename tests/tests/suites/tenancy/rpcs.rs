@@ -67,6 +67,7 @@ fn requests(method: &MethodDescriptor, namespace: &str, name: &str) -> Expected 
         ("FileService", "Begin") => {
             Denied(vec![json!({"namespace": namespace}), json!({"namespace": namespace, "result": {"node": name}})])
         }
+        ("FileService", "CheckJobs") => Denied(vec![json!({"jobs": [{"namespace": namespace, "name": name}]})]),
         ("FileService", "List" | "Release") => Denied(vec![json!({"namespace": namespace})]),
         ("FileService", "SkipCheckpoint") => Denied(vec![json!({"namespace": namespace, "source": {"node": name}})]),
         ("FileService", "ListResults") => Denied(vec![json!({"namespace": namespace, "job": name, "pod": name})]),

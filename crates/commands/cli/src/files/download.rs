@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, HashSet};
 use std::path::{Path, PathBuf};
 
 use api::advice::Command;
+use api::cause::{CauseType, Diagnosed};
 use api::indexes::Indexes;
 use api::meta::Object;
 use api::runs::Wanted;
@@ -20,7 +21,7 @@ use proto::raftsman_v1::{ListResultsRequest, ListResultsResponse, PodDirectory, 
 use transfer::Transfer;
 
 use super::destination::{Destination, Run};
-use super::item::Item;
+use super::item::{Item, Kind};
 use super::parameters::{self, Table};
 use super::progress::{Meter, count};
 use super::{attempts, from_node, paths, remote, task_list};
@@ -73,7 +74,7 @@ pub struct DownloadArgs {
     /// Get the collected paths and checkpoints of running tasks as they are now, in DIR/live
     #[arg(long)]
     live: bool,
-    /// Get the whole working directory of tasks whose files could not be collected or stored, in DIR/rescue
+    /// Get the whole working directory of tasks whose files were not collected or could not be stored, in DIR/rescue
     #[arg(long)]
     rescue: bool,
     /// With --live or --rescue, get this path under /work instead. Repeatable
@@ -251,7 +252,9 @@ impl Download {
             report("Warning", "a node could not store the files of an attempt; --rescue gets them while it keeps them");
         }
         let mut choice = attempts::Choice::new(self.args.attempt.as_deref());
-        let is_offered = |result: &&TaskResult| self.args.attempt.is_some() || !result.unmatched;
+        // Outside a gang, a checkpoint that its task skips is still its latest.
+        let is_of_gang = |result: &TaskResult| result.checkpoint.as_ref().is_some_and(|origin| origin.gang.is_some());
+        let is_offered = |result: &&TaskResult| self.args.attempt.is_some() || !result.unmatched || !is_of_gang(result);
         let mut wanted: Vec<_> =
             listed.results.iter().filter(is_offered).filter(|it| choice.takes(&it.job, &it.pod, it.index)).collect();
         // Of a Pod's copies, the newest is listed first.
@@ -308,12 +311,18 @@ impl Download {
         let Download { args, session, request, .. } = self;
         let mut listed = from_node::list(session, &request.job, &request.uid).await?;
         let index = |directory: &PodDirectory| directory.source.as_ref()?.index;
-        listed.directories.retain(|it| it.kept == args.rescue && attempts::is_selected(&self.selected, index(it)));
+        // The Pod of a task whose results wait for the servers still runs, so both flags get its files.
+        let is_meant =
+            |directory: &PodDirectory| if args.rescue { directory.kept || directory.unsent } else { !directory.kept };
+        listed.directories.retain(|it| is_meant(it) && attempts::is_selected(&self.selected, index(it)));
         let mut choice = attempts::Choice::new(args.attempt.as_deref());
         let is_wanted =
             |it: &&PodDirectory| it.source.as_ref().is_some_and(|it| choice.takes(&it.job, &it.pod, it.index));
         let wanted = listed.directories.iter().rev().filter(is_wanted);
-        let wanted: Vec<_> = wanted.map(|it| (it, from_node::item(it, &args.path, args.attempt.is_some()))).collect();
+        let kind = if args.rescue { Kind::Rescue } else { Kind::Live };
+        let item =
+            |directory: &PodDirectory| Item { kind, ..from_node::item(directory, &args.path, args.attempt.is_some()) };
+        let wanted: Vec<_> = wanted.map(|directory| (directory, item(directory))).collect();
         if args.rescue {
             attempts::warn_of_unlisted(&listed);
         }
@@ -322,8 +331,11 @@ impl Download {
         }
         let (destination, meter) = (self.open(&request.job, false)?, Meter::new("Downloading", None));
         let (known, needed): (Vec<_>, Vec<_>) = wanted.iter().partition(|(_, item)| destination.has(item));
+        let whole = [".".to_owned()];
         let stages = stream::iter(needed).map(async |(directory, item)| {
-            (item, from_node::stage(session, directory, &args.path, &destination.staged(item), &meter).await)
+            let paths =
+                if args.rescue && !directory.kept && args.path.is_empty() { &whole[..] } else { &args.path[..] };
+            (item, from_node::stage(session, directory, paths, &destination.staged(item), &meter).await)
         });
         let outcomes: Vec<_> = stages.buffer_unordered(2).collect().await;
         meter.finish();
@@ -350,7 +362,10 @@ impl Download {
 /// Whether a node could not store the files of one of the Job's Pods.
 pub fn needs_rescue(job: &Job) -> bool {
     let mut failures = job.status.iter().flat_map(|status| status.failures.iter().chain(&status.incidents));
+    // It stays in the status if the Job's deadline has ended it.
+    let wait = job.status.as_ref().and_then(|status| status.waiting.as_ref());
     failures.any(|failure| [api::files::COLLECT_FAILED, api::checkpoint::FAILED].contains(&failure.reason.as_str()))
+        || wait.is_some_and(|wait| wait.diagnosis().has(CauseType::FilesFull))
 }
 
 fn pods(first: &str, others: usize) -> String {

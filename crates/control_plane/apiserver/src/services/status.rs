@@ -7,6 +7,7 @@ pub(crate) mod disks;
 mod metric;
 pub(crate) mod monitor;
 pub(crate) mod servers;
+mod waiting_files;
 
 use std::collections::{BTreeMap, HashSet};
 use std::time::Duration;
@@ -70,6 +71,7 @@ fn add_cached(status: &mut ClusterStatus, registry: &Registry) {
     }
     status.keys = registry.caches.ready().then(|| crate::services::keys::state::get(registry));
     status.lost_files = apiserver_files::files::lost(registry);
+    status.jobs_without_room = waiting_files::jobs(&registry.caches);
     let members = Vec::from_iter(status.members.iter().map(|member| member.name.clone()));
     status.uncopied_files = apiserver_files::files::Copies::cached(&registry.caches).uncopied(&members);
 }

@@ -7,6 +7,7 @@
 //! ```
 
 mod access;
+pub mod backup;
 mod copies;
 mod deletion;
 mod dependents;
@@ -22,10 +23,12 @@ mod mirror;
 mod objects;
 mod old;
 mod outcomes;
+mod outdated;
 mod read;
 mod recovery;
 mod release;
 mod replica;
+mod rescues;
 mod retention;
 mod room;
 mod service;

@@ -1,13 +1,17 @@
 //! The limits of a namespace and of the cluster, and whether a new bundle fits them.
 
+use std::collections::HashSet;
+
 use api::advice::Command;
 use api::status::{self, StatusError};
 use api::{files, quantity};
-use apiserver_core::model::bundle::{Bundle, Displaced, Usage};
+use apiserver_core::model::bundle::{Bundle, Displaced, Id, Usage};
 use apiserver_core::model::resource::resource_of;
 use apiserver_core::storage::handles::Handles;
 use proto::core_v1::ResourceQuota;
+use proto::raftsman_v1::BundleIndex;
 
+use super::ledger::shareable;
 use super::service::{Files, Namespace, namespaces};
 use super::sharing::Sharing;
 use super::victims::{Amount, Incoming};
@@ -42,15 +46,38 @@ pub(super) struct Room {
     pub displaced: Displaced,
 }
 
-fn full(scope: Scope, namespace: &str, (used, limit): (Usage, Amount), added: Amount, spared: u64) -> StatusError {
-    let size = |bytes: u64| match bytes >> 20 {
+fn size(bytes: u64) -> String {
+    match bytes >> 20 {
         0 => format!("{bytes} bytes"),
         _ => format!("{:.1} MiB", bytes as f64 / f64::from(1 << 20)),
-    };
-    let (owner, setting) = match scope {
+    }
+}
+
+/// Whose limit it is, and what sets it.
+fn describe(scope: Scope, namespace: &str) -> (String, String) {
+    match scope {
         Scope::Namespace => (format!("namespace {namespace}"), format!("{} in a ResourceQuota", files::QUOTA)),
         Scope::Cluster => ("the cluster".to_owned(), "--files-max-size on the servers".to_owned()),
-    };
+    }
+}
+
+/// What a bundle takes in an otherwise empty store.
+fn bytes_alone(index: &BundleIndex) -> u64 {
+    let mut seen = HashSet::new();
+    let repeated = shareable(index).filter(|chunk| !seen.insert(chunk.sha256.clone()));
+    bundle::chunk::bytes(index) - repeated.map(|chunk| u64::from(chunk.size)).sum::<u64>()
+}
+
+/// It has the reason of a full store, so an agent that does not know the cause waits for room, as it would have.
+fn too_large(scope: Scope, namespace: &str, bytes: u64, limit: u64) -> StatusError {
+    let (owner, setting) = describe(scope, namespace);
+    let message =
+        format!("results of {} can never fit: the limit of {owner} is {} ({setting})", size(bytes), size(limit));
+    status::failure(403, files::FULL, message).caused_by(files::TOO_LARGE)
+}
+
+fn full(scope: Scope, namespace: &str, (used, limit): (Usage, Amount), added: Amount, spared: u64) -> StatusError {
+    let (owner, setting) = describe(scope, namespace);
     let [list, delete] = ["raftsman files list", "raftsman files delete"].map(|it| Command::within(it, namespace));
     let remedy = format!("free some with {list} and {delete}");
     let message = if used.bytes + added.bytes + spared > limit.bytes {
@@ -119,12 +146,28 @@ impl Files {
         [Scope::Namespace, Scope::Cluster].into_iter().find(|scope| self.shortage(*scope, new, uncharged).is_some())
     }
 
+    /// Fails for the results of a finished task that no deletion could make room for. The task would wait forever.
+    fn require_possible(&self, new: &Incoming<'_>) -> Result<(), StatusError> {
+        if new.bundle.partial || new.bundle.checkpoint.is_some() || Id::parse(new.id).is_upload() {
+            return Ok(());
+        }
+        let bytes = bytes_alone(new.index);
+        for scope in [Scope::Namespace, Scope::Cluster] {
+            let (_, limit) = self.usage_and_limit(scope, new.namespace);
+            if bytes > limit.bytes {
+                return Err(too_large(scope, &new.namespace.name, bytes, limit.bytes));
+            }
+        }
+        Ok(())
+    }
+
     /// Checks that `new` fits, and deletes expendable bundles if that helps.
     pub(super) async fn make_room(&self, new: &Incoming<'_>) -> Result<Room, StatusError> {
         let mut room = Room { sharing: self.sharing(&new.namespace.uid, new.index).await?, ..Room::default() };
         if self.exceeded(new, &room).is_none() {
             return Ok(room);
         }
+        self.require_possible(new)?;
         let _alone = self.evicting.lock().await;
         // The ledger may be incomplete, and nothing is deleted on an estimate.
         self.recount(&new.namespace.uid).await?;
@@ -140,5 +183,19 @@ impl Files {
             }
             room.displaced = Box::pin(self.evict(&among, new, needed)).await?.ok_or(error)?;
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proto::raftsman_v1::BundleChunk;
+
+    use super::*;
+
+    #[test]
+    fn a_repeated_chunk_does_not_make_results_too_large() {
+        let chunk = |(content, size): (u8, u32)| BundleChunk { sha256: vec![content; 32], size };
+        let chunks = [(1, 1 << 20), (1, 1 << 20), (2, 1 << 20), (3, 10), (3, 10)].map(chunk).into();
+        assert_eq!(bytes_alone(&BundleIndex { chunks }), (2 << 20) + 20);
     }
 }

@@ -8,7 +8,7 @@ use std::process::Stdio;
 use std::time::{Duration, SystemTime};
 
 use api::checkpoint::EXECUTOR_PASS;
-use shim::exit_codes::{BAD_PATH, DISK_FULL, OMITTED, REJECTED};
+use shim::exit_codes::{BAD_PATH, DISK_FULL, HAS_GAPS, OMITTED, REJECTED};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::process::{Child, Command};
 use transfer::{Download, Reader, Source};
@@ -131,6 +131,14 @@ pub struct Packed<T> {
     pub warnings: String,
     /// Files beyond the limits of a bundle were left out.
     pub has_omitted: bool,
+    /// Of results: see [`HAS_GAPS`].
+    pub has_gaps: bool,
+}
+
+impl Packed<()> {
+    pub fn with<T>(self, archive: T) -> Packed<T> {
+        Packed { archive, warnings: self.warnings, has_omitted: self.has_omitted, has_gaps: self.has_gaps }
+    }
 }
 
 impl Packer {
@@ -186,8 +194,8 @@ impl Packer {
         let (packer, paths) = (self.clone(), paths.to_vec());
         let reopen = move || packer.spawn(mode, &paths, Stdio::null()).map(|(_, stdout)| stdout);
         let (archive, exit) = tokio::join!(Source::from_stream(stdout, reopen), finish(child));
-        let (archive, (warnings, has_omitted)) = (archive?, exit?);
-        Ok(Packed { archive, warnings, has_omitted })
+        let archive = archive?;
+        Ok(exit?.with(archive))
     }
 
     pub async fn scan(&self, path: &str, finds_writers: bool) -> Result<Scan, Error> {
@@ -237,13 +245,12 @@ impl Packer {
         if bytes? == bytes_max {
             return Ok(None);
         }
-        exit.map(|(warnings, has_omitted)| Some(Packed { archive, warnings, has_omitted }))
+        exit.map(|packed| Some(packed.with(archive)))
     }
 }
 
 async fn write_file(mut command: Command, target: &Path) -> Result<Packed<()>, Error> {
-    let (warnings, has_omitted) = finish(command.stdout(File::create_new(target)?).spawn()?).await?;
-    Ok(Packed { archive: (), warnings, has_omitted })
+    finish(command.stdout(File::create_new(target)?).spawn()?).await
 }
 
 fn command(program: &Path, verb: &str, directory: &Path) -> Command {
@@ -253,13 +260,15 @@ fn command(program: &Path, verb: &str, directory: &Path) -> Command {
     command
 }
 
-/// Returns stderr as one line, and whether files were omitted.
-async fn finish(child: Child) -> Result<(String, bool), Error> {
+/// The warnings are stderr as one line.
+async fn finish(child: Child) -> Result<Packed<()>, Error> {
     let output = child.wait_with_output().await?;
     let text =
         String::from_utf8_lossy(&output.stderr).trim().trim_start_matches("raftsman-runtime: ").replace('\n', "; ");
     match (output.status.code().and_then(|code| u8::try_from(code).ok()), output.status.signal()) {
-        (Some(code @ (0 | OMITTED)), _) => Ok((text, code == OMITTED)),
+        (Some(code @ (0 | OMITTED | HAS_GAPS)), _) => {
+            Ok(Packed { archive: (), warnings: text, has_omitted: code == OMITTED, has_gaps: code == HAS_GAPS })
+        }
         (Some(BAD_PATH), _) => Err(Error::Path(text)),
         (Some(DISK_FULL), _) => Err(io::Error::new(io::ErrorKind::StorageFull, text).into()),
         // It aborts at its memory limit.

@@ -7,7 +7,8 @@ use std::{fs, io};
 
 use proto::raftsman_v1::ResultSource;
 
-use super::results::{Collection, IDENTITY, KEPT, RECORD};
+use super::marker;
+use super::results::{Collection, IDENTITY, KEPT, RECORD, WAITING};
 
 #[derive(Clone)]
 pub struct Directory {
@@ -15,7 +16,7 @@ pub struct Directory {
     pub source: ResultSource,
     /// Otherwise the Pod still runs.
     pub is_kept: bool,
-    /// It has partial results that are not stored yet.
+    /// It has partial results that are not stored yet, or results that wait for the servers.
     pub is_unsent: bool,
     /// Those, if the rest of the volume is gone.
     pub archive: Option<PathBuf>,
@@ -30,13 +31,13 @@ pub struct Directory {
 impl Directory {
     pub(super) fn read(directory: &Path) -> Option<Directory> {
         // A Pod that an older agent has started has only the last.
-        [IDENTITY, KEPT, RECORD].into_iter().find_map(|name| {
+        [IDENTITY, WAITING, KEPT, RECORD].into_iter().find_map(|name| {
             let collection = Collection::read(&directory.join(name)).ok()?;
             Some(Directory {
                 namespace: collection.namespace.clone(),
                 source: collection.source(),
                 is_kept: name == KEPT,
-                is_unsent: false,
+                is_unsent: name == WAITING && directory.join(RECORD).exists(),
                 archive: None,
                 time: fs::metadata(directory.join(name)).ok()?.modified().ok()?,
                 paths: collection.paths.iter().chain(&collection.checkpoint).cloned().collect(),
@@ -53,7 +54,23 @@ pub fn keep(directory: &Path) -> io::Result<()> {
     if kept.exists() {
         return Ok(());
     }
-    fs::rename(directory.join(IDENTITY), &kept).or_else(|_| fs::hard_link(directory.join(RECORD), &kept))
+    fs::rename(directory.join(IDENTITY), &kept)
+        .or_else(|_| fs::rename(directory.join(WAITING), &kept))
+        .or_else(|_| fs::hard_link(directory.join(RECORD), &kept))
+}
+
+/// Marks the directory of a finished task whose results wait for the servers. It does nothing if there is a mark already.
+pub fn mark_waiting(directory: &Path) -> io::Result<()> {
+    match fs::rename(directory.join(IDENTITY), directory.join(WAITING)) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        renamed => renamed,
+    }
+}
+
+/// Whether those results are still not stored, and the directory has them.
+pub fn is_waiting(directory: &Path) -> bool {
+    let has_results = |found: Directory| found.is_unsent && marker::is_valid(&found.volume).unwrap_or(true);
+    directory.join(WAITING).exists() && Directory::read(directory).is_some_and(has_results)
 }
 
 /// When [`keep`] marked the directory, in Unix seconds.

@@ -52,6 +52,7 @@ impl Error {
             Error::NoResult(_) => CauseType::ResultMissing,
             Error::NoCheckpoint => CauseType::CheckpointMissing,
             Error::Lost => CauseType::FilesLost,
+            Error::Transfer(error) if error.is_too_large() => CauseType::FilesTooLarge,
             Error::Transfer(error) if error.is_full() => CauseType::FilesFull,
             Error::Io(error) if is_full(error) => CauseType::NodeDiskFull,
             Error::Transfer(error) if error.source().and_then(|it| it.downcast_ref()).is_some_and(is_full) => {
@@ -72,8 +73,24 @@ impl Error {
         }
     }
 
+    /// Whether the servers have no room, or cannot be reached or store anything. An administrator can change that.
+    pub(super) fn awaits_servers(&self) -> bool {
+        match self {
+            Error::Transfer(error) if error.is_full() => true,
+            Error::Transfer(transfer::Error::Api(error)) => client::files::is_temporary(error),
+            Error::Transfer(transfer::Error::Stalled { .. }) => true,
+            _ => false,
+        }
+    }
+
+    /// Whether the files exceed a limit, or cannot be archived for another reason of their own.
+    pub fn is_rejection(&self) -> bool {
+        matches!(self, Error::Rejected(_)) || matches!(self, Error::Transfer(error) if error.is_too_large())
+    }
+
     pub(super) fn is_final(&self) -> bool {
         match self {
+            Error::Transfer(error) if error.is_too_large() => true,
             Error::Transfer(transfer::Error::Api(error)) => {
                 error.is_not_found() || matches!(error.reason(), "Invalid" | "BadRequest")
             }
@@ -81,5 +98,32 @@ impl Error {
             Error::Io(error) => error.kind() == io::ErrorKind::InvalidFilename,
             _ => true,
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use api::files::{FULL, TOO_LARGE};
+    use proto::meta_v1::{Status, StatusCause, StatusDetails};
+
+    use super::*;
+
+    fn response(code: i32, reason: &str, cause: &str) -> Error {
+        let causes = vec![StatusCause { reason: cause.to_owned(), ..StatusCause::default() }];
+        let details = Some(StatusDetails { causes, ..StatusDetails::default() });
+        let status = Box::new(Status { code, reason: reason.to_owned(), details, ..Status::default() });
+        Error::Transfer(client::Error::Api { status }.into())
+    }
+
+    #[test]
+    fn results_wait_for_the_servers_unless_they_can_never_fit() {
+        let stalled = transfer::Error::Stalled { timeout: std::time::Duration::ZERO, cause: String::new() };
+        for error in [response(403, FULL, ""), response(503, "", FULL), response(503, "", ""), Error::Transfer(stalled)]
+        {
+            assert!(error.awaits_servers() && !error.is_final(), "{error:?}");
+        }
+        assert!(!response(403, "Forbidden", "").awaits_servers());
+        let too_large = response(403, FULL, TOO_LARGE);
+        assert!(too_large.is_final() && !too_large.diagnosis().has(CauseType::FilesFull));
     }
 }

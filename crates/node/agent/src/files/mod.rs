@@ -5,7 +5,7 @@
 //!             node-caches/    `nodeCache` volumes, which Pods write                 (node_cache.rs)
 //!             pods/UID/NAME/  one volume: an overlay, a copy or a link              (volume.rs)
 //!             copies/UID/     the latest copy of a Pod's checkpoint                 (copies.rs, copier.rs)
-//!             spool/UID/      the directory of a Pod that ended without success     (spool.rs)
+//!             spool/UID/      partial results, and directories for a rescue         (spool.rs, shedding.rs, expiry.rs)
 //!             drafts/, trash/ what is being written, and what is being removed      (scratch.rs)
 //! ```
 //!
@@ -23,6 +23,7 @@ mod copier;
 mod copies;
 mod directory;
 mod error;
+mod expiry;
 mod fallback;
 mod fetch;
 mod ledger;
@@ -33,10 +34,12 @@ mod parameters;
 mod restore;
 mod results;
 mod scratch;
+mod shedding;
 mod spool;
 mod status;
 mod store;
 mod volume;
+mod written;
 
 pub use checkpoint::Ending;
 pub use collected::MessageFiles;
@@ -45,6 +48,7 @@ pub use copies::CopySettings;
 pub use directory::Directory;
 pub use error::Error;
 pub use node::Files;
+pub use shedding::{Dropped, Shortage};
 pub use spool::SENDING_GRACE;
 pub use status::Status;
 pub use store::{AttemptEnd, Saved};

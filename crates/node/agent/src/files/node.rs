@@ -23,6 +23,7 @@ use super::confined::Packer;
 use super::copies::{Copies, CopySettings};
 use super::directory::{self, Directory};
 use super::error::Error;
+use super::expiry;
 use super::fetch::Fetcher;
 use super::marker;
 use super::node_cache::NodeCaches;
@@ -30,6 +31,7 @@ use super::parameters;
 use super::restore::Restore;
 use super::results::{Collection, RECORD};
 use super::scratch::{ROOT, Scratch, children, move_to, subdirectories, unblock, unmount};
+use super::shedding::Dropped;
 use super::spool::Spool;
 use super::status::Status;
 use super::volume::{self, Owner};
@@ -237,6 +239,13 @@ impl Files {
         }
     }
 
+    /// The same unless its results are sealed by then.
+    pub fn mark_waiting(&self, pod_uid: &str) {
+        if let Err(error) = directory::mark_waiting(&self.pods.join(pod_uid)) {
+            tracing::warn!(pod = pod_uid, %error, "cannot mark the directory of a Pod whose results wait");
+        }
+    }
+
     /// A path to which the Pod has written nothing: its checkpoint if it has one, or else a collected path.
     pub fn unwritten_path(&self, pod: &Pod) -> Option<String> {
         let collection = Collection::of(pod)?;
@@ -274,6 +283,9 @@ impl Files {
             return Ok(());
         }
         self.node_caches.unpin(pod_uid);
+        if directory::is_waiting(&directory) {
+            self.keep(pod_uid);
+        }
         if directory.join(RECORD).exists() || self.is_kept(pod_uid) {
             self.spool.add(pod_uid, &directory)
         } else {
@@ -295,9 +307,23 @@ impl Files {
     /// For a node under disk pressure: removes all unused entries of the cache, the copies of checkpoints, and this much of the spool. Returns the
     /// Pods whose files are lost by that.
     pub async fn reclaim(&self, spooled_bytes: u64) -> Vec<String> {
-        let dropped = self.spool.shed(spooled_bytes);
+        let dropped = self.spool.shed(spooled_bytes, |entry| entry.size.bytes);
         self.clean(Bound::NOTHING, true).await;
         dropped
+    }
+
+    /// Removes this many files from the spool, and returns their Pods.
+    pub async fn reclaim_inodes(&self, count: u64) -> Vec<String> {
+        let dropped = self.spool.shed(count, |entry| entry.size.files);
+        if !dropped.is_empty() {
+            self.clean(Bound::NOTHING, true).await;
+        }
+        dropped
+    }
+
+    /// Waits until the spool has dropped files that a user could still have fetched. Each Pod is returned once.
+    pub async fn next_dropped(&self) -> Vec<Dropped> {
+        self.spool.next_dropped().await
     }
 
     async fn clean(&self, bound: Bound, is_short: bool) {
@@ -343,6 +369,7 @@ impl Files {
             sync,
             self.node_caches.run(),
             self.spool.keep_packing(),
+            expiry::run(&self.client, &self.spool),
             self.spool.keep_uploading(&self.transfer)
         );
     }

@@ -15,6 +15,8 @@ use crate::types::{members, spec};
 pub const RECORD: &str = "results.json";
 /// The same for as long as the directory exists.
 pub const IDENTITY: &str = "pod.json";
+/// Its name once the results of a finished task have had to wait for the servers.
+pub const WAITING: &str = "waiting.json";
 /// Its name in a directory that is kept for a rescue. A rename also works on a full disk.
 pub const KEPT: &str = "kept.json";
 pub const ARCHIVE: &str = "results.tar";

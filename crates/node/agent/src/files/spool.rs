@@ -2,7 +2,8 @@
 //!
 //! One task replaces the volumes with an archive if the partial results are small, which frees the rest of the volume also while
 //! the servers are unreachable. Another uploads the archives, and larger results straight from their volume. A directory that is
-//! kept for a rescue stays after that.
+//! kept for a rescue stays after that. Age removes nothing: an entry goes with its Job's record (`expiry.rs`), or when the node is
+//! short of room (`shedding.rs`).
 
 use std::collections::{HashMap, HashSet};
 use std::fs::{self, File};
@@ -12,51 +13,72 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use api::files::KEPT_HOURS;
+use chrono::{DateTime, Utc};
 use images::tree;
 use parking_lot::Mutex;
-use proto::raftsman_v1::ResultSource;
+use proto::raftsman_v1::{CheckedJob, ResultSource};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 use transfer::{Source, Transfer};
 
-use super::cache::{Bound, Candidate};
 use super::confined::{Mode, Packer};
 use super::directory::{self, Directory, kept_since};
 use super::error::Error;
 use super::marker;
-use super::results::{ARCHIVE, Collection, IDENTITY, KEPT, RECORD};
+use super::results::{ARCHIVE, Collection, RECORD};
 use super::scratch::{Scratch, children, move_to, subdirectories, unblock};
+use super::shedding::{self, Content, Dropped, Entry, Origin, Shortage};
 
-const ARCHIVES: Bound = Bound { bytes: 10 << 30, count: 10_000, seconds: 7 * 24 * 3600 };
-/// Only disk pressure limits the bytes of volumes, because their size may be the reason why they are here.
-const VOLUMES: Bound = Bound { bytes: u64::MAX, count: 1_000, ..ARCHIVES };
-const KEPT_VOLUMES: Bound = Bound { seconds: KEPT_HOURS * 3600, ..VOLUMES };
 const ARCHIVE_BYTES_MAX: usize = 16 << 20;
 /// Beside an archive: the warnings from packing it.
 const WARNINGS: &str = "results.warnings";
 /// How long disk pressure spares a volume whose files are being sent.
 pub const SENDING_GRACE: Duration = Duration::from_secs(300);
-const TRIM_INTERVAL: Duration = Duration::from_secs(600);
-/// Every attempt reads the files again, and short outages are covered by the transfer's own retries.
+/// Short outages are covered by the transfer's own retries.
 const RETRY: pacing::Backoff = pacing::Backoff::new(Duration::from_secs(2), Duration::from_secs(600));
+
+/// The partial results of a volume. They may wait for room for weeks, so they are hashed only once.
+#[derive(Clone)]
+struct Hashed {
+    archive: Option<Source>,
+    warning: String,
+}
+
+/// The attempts to send one entry.
+struct Attempts {
+    failures: u32,
+    due: Instant,
+    hashed: Option<Hashed>,
+}
 
 pub struct Spool {
     pub directory: PathBuf,
     scratch: Arc<Scratch>,
     program: PathBuf,
-    /// The entries that the first task is done with, and their bytes on disk.
-    prepared: Mutex<HashMap<PathBuf, u64>>,
+    /// The entries that the first task is done with.
+    prepared: Mutex<HashMap<PathBuf, Entry>>,
     /// The entries whose upload has failed.
     delayed: Mutex<HashSet<PathBuf>>,
+    /// What is not reported yet.
+    dropped: Mutex<Vec<Dropped>>,
     added: Notify,
     packed: Notify,
+    has_dropped: Notify,
 }
 
 impl Spool {
     pub fn new(files: &Path, scratch: Arc<Scratch>, program: PathBuf) -> Spool {
-        let (prepared, delayed, added, packed) = Default::default();
-        Spool { directory: files.join("spool"), scratch, program, prepared, delayed, added, packed }
+        Spool {
+            directory: files.join("spool"),
+            scratch,
+            program,
+            prepared: Mutex::default(),
+            delayed: Mutex::default(),
+            dropped: Mutex::default(),
+            added: Notify::new(),
+            packed: Notify::new(),
+            has_dropped: Notify::new(),
+        }
     }
 
     pub fn add(&self, pod_uid: &str, pod_directory: &Path) -> io::Result<()> {
@@ -91,22 +113,14 @@ impl Spool {
                     tracing::debug!(%error, "cannot archive partial results; sending them from their volume");
                 }
                 let path = entry.clone();
-                let measure = move || {
-                    if let Err(error) = marker::sync(subdirectories(&path).into_iter()) {
-                        tracing::warn!(%error, "cannot sync the files of a Pod");
-                    }
-                    tree::size(&path, u64::MAX).bytes
-                };
-                // A tree that is too deep to measure reports a size that would overflow a sum.
-                let bytes = unblock(measure).await.min(1 << 48);
-                if entry.exists() {
-                    self.prepared.lock().insert(entry, bytes);
-                    self.trim(now());
+                let examined = unblock(move || examine(path)).await;
+                if let Some(examined) = examined.filter(|_| entry.exists()) {
+                    self.prepared.lock().insert(entry, examined);
+                    self.trim();
                     self.packed.notify_one();
                 }
             }
-            let _ = tokio::time::timeout(TRIM_INTERVAL, self.added.notified()).await;
-            self.trim(now());
+            self.added.notified().await;
         }
     }
 
@@ -138,27 +152,28 @@ impl Spool {
 
     /// Never returns.
     pub async fn keep_uploading(&self, transfer: &Transfer) {
-        let mut failures = HashMap::<PathBuf, (u32, Instant)>::new();
+        let mut failures = HashMap::<PathBuf, Attempts>::new();
         loop {
             let unsent = self.unsent();
             let mut earlier = std::mem::take(&mut failures);
             for path in unsent {
-                let (count, due) = earlier.remove(&path).unwrap_or((0, Instant::now()));
-                if due > Instant::now() {
-                    failures.insert(path, (count, due));
-                } else if let Err(error) = self.send(transfer, &path).await {
-                    if count == 0 {
+                let first = Attempts { failures: 0, due: Instant::now(), hashed: None };
+                let mut attempts = earlier.remove(&path).unwrap_or(first);
+                if attempts.due <= Instant::now() {
+                    let Err(error) = self.send(transfer, &path, &mut attempts.hashed).await else { continue };
+                    if attempts.failures == 0 {
                         self.delayed.lock().insert(path.clone());
                         tracing::warn!(%error, "cannot store partial results; retrying");
-                        // Until there is room, only a rescue can get these files.
-                        if matches!(&error, Error::Transfer(error) if error.is_full()) && has_unsent_volume(&path) {
-                            let _ = directory::keep(&path);
-                        }
                     }
-                    failures.insert(path, (count + 1, Instant::now() + RETRY.delay(count)));
+                    if !error.awaits_servers() {
+                        attempts.hashed = None;
+                    }
+                    attempts.due = Instant::now() + RETRY.delay(attempts.failures);
+                    attempts.failures += 1;
                 }
+                failures.insert(path, attempts);
             }
-            match failures.values().map(|(_, due)| *due).min() {
+            match failures.values().map(|attempts| attempts.due).min() {
                 Some(due) => drop(tokio::time::timeout_at(due, self.packed.notified()).await),
                 None => self.packed.notified().await,
             }
@@ -166,40 +181,41 @@ impl Spool {
     }
 
     /// Fails only if another attempt can help.
-    async fn send(&self, transfer: &Transfer, entry: &Path) -> Result<(), Error> {
-        match self.upload(transfer, entry).await {
+    async fn send(&self, transfer: &Transfer, entry: &Path, hashed: &mut Option<Hashed>) -> Result<(), Error> {
+        match self.upload(transfer, entry, hashed).await {
             Ok(()) => {}
             Err(error) if !error.is_final() => return Err(error),
             Err(error) => {
                 tracing::warn!(path = %entry.display(), %error, "cannot store the partial results of a Pod");
-                if matches!(error, Error::Rejected(_)) {
-                    directory::keep(entry)?;
+                let is_job_gone = matches!(&error, Error::Transfer(error) if error.is_not_found());
+                if !is_job_gone && !matches!(error, Error::Lost) {
+                    self.keep(entry)?;
                 }
             }
         }
         Ok(if kept_since(entry).is_some() { fs::remove_file(entry.join(RECORD)) } else { self.remove(entry) }?)
     }
 
-    async fn upload(&self, transfer: &Transfer, entry: &Path) -> Result<(), Error> {
+    async fn upload(&self, transfer: &Transfer, entry: &Path, hashed: &mut Option<Hashed>) -> Result<(), Error> {
         let collection = Collection::read(&entry.join(RECORD)).map_err(|error| match error.kind() {
             io::ErrorKind::UnexpectedEof | io::ErrorKind::InvalidData => {
                 Error::Rejected(format!("{RECORD} is damaged, as after a power cut: {error}"))
             }
             _ => error.into(),
         })?;
-        let (archive, warning) = if entry.join(ARCHIVE).exists() {
-            (
-                Some(Source::from_tar(&entry.join(ARCHIVE)).await?),
-                fs::read_to_string(entry.join(WARNINGS)).unwrap_or_default(),
-            )
+        let Hashed { archive, warning } = if entry.join(ARCHIVE).exists() {
+            let warning = fs::read_to_string(entry.join(WARNINGS)).unwrap_or_default();
+            Hashed { archive: Some(Source::from_tar(&entry.join(ARCHIVE)).await?), warning }
+        } else if let Some(known) = hashed.clone() {
+            known
         } else {
             let packer = Packer::open(&self.program, &entry.join(&collection.volume), &collection).await?;
             let mut packed = packer.hash(Mode::Partial, &collection.paths).await?;
             if packed.has_omitted {
-                directory::keep(entry)?;
-                packed.warnings.insert_str(0, &format!("--rescue gets all files for up to {KEPT_HOURS} hours: "));
+                self.keep(entry)?;
+                packed.warnings.insert_str(0, "--rescue gets all files while the node keeps them: ");
             }
-            (packed.archive, packed.warnings)
+            hashed.insert(Hashed { archive: packed.archive, warning: packed.warnings }).clone()
         };
         if let Some(archive) = archive {
             transfer
@@ -209,63 +225,99 @@ impl Spool {
         Ok(())
     }
 
-    fn entries(&self) -> Vec<Candidate> {
-        let prepared = self.prepared.lock().clone();
-        let describe = |(path, bytes): (PathBuf, u64)| {
-            // The move into the spool has set the ctime.
-            let time = kept_since(&path).or_else(|| Some(fs::metadata(&path).ok()?.ctime()))?;
-            Some(Candidate { path, bytes, time })
-        };
-        prepared.into_iter().filter_map(describe).collect()
+    /// Marks an entry that the first task is done with for a rescue.
+    fn keep(&self, entry: &Path) -> io::Result<()> {
+        directory::keep(entry)?;
+        if let Some(known) = self.prepared.lock().get_mut(entry) {
+            known.content = Content::Kept;
+        }
+        Ok(())
     }
 
     /// In the order in which their Pods started, so that an index's latest attempt is stored last.
     fn unsent(&self) -> Vec<PathBuf> {
-        let started = |it: Candidate| Some((fs::metadata(it.path.join(RECORD)).ok()?.modified().ok()?, it.path));
-        let mut unsent = Vec::from_iter(self.entries().into_iter().filter_map(started));
+        let paths: Vec<PathBuf> = self.prepared.lock().keys().cloned().collect();
+        let started = |path: PathBuf| Some((fs::metadata(path.join(RECORD)).ok()?.modified().ok()?, path));
+        let mut unsent: Vec<_> = paths.into_iter().filter_map(started).collect();
         unsent.sort();
         unsent.into_iter().map(|(_, path)| path).collect()
     }
 
-    /// Discards the oldest entries that add up to at least `bytes`, kept ones last. Returns their Pods.
-    pub fn shed(&self, mut bytes: u64) -> Vec<String> {
-        let is_spared =
-            |it: &Candidate| has_unsent_volume(&it.path) && now() - it.time < SENDING_GRACE.as_secs().cast_signed();
-        let (spared, mut entries): (Vec<_>, Vec<_>) = self.entries().into_iter().partition(is_spared);
-        bytes = bytes.saturating_sub(spared.iter().map(|it| it.bytes).sum());
-        entries.sort_by_cached_key(|it| (kept_since(&it.path).is_some(), it.time));
+    /// The Jobs that have entries.
+    pub fn jobs(&self) -> Vec<CheckedJob> {
+        let prepared = self.prepared.lock();
+        let origins = prepared.values().map(|entry| &entry.origin).filter(|origin| !origin.job_uid.is_empty());
+        let by_uid: HashMap<&str, &Origin> = origins.map(|origin| (origin.job_uid.as_str(), origin)).collect();
+        let describe = |origin: &Origin| CheckedJob {
+            namespace: origin.namespace.clone(),
+            name: origin.job.clone(),
+            uid: origin.job_uid.clone(),
+        };
+        by_uid.into_values().map(describe).collect()
+    }
+
+    /// Removes the entries of Jobs that are gone.
+    pub fn expire(&self, job_uids: &[String]) {
+        let gone: HashSet<&String> = job_uids.iter().collect();
+        let due: Vec<Entry> =
+            self.prepared.lock().values().filter(|entry| gone.contains(&entry.origin.job_uid)).cloned().collect();
+        for entry in due {
+            tracing::info!(path = %entry.path.display(), "removing the files of a Pod whose Job has no record");
+            self.try_remove(&entry.path);
+        }
+    }
+
+    /// Drops entries until `needed` of what `weight` measures is free. Returns their Pods.
+    pub fn shed(&self, needed: u64, weight: fn(&Entry) -> u64) -> Vec<String> {
+        if needed == 0 {
+            return Vec::new();
+        }
+        let entries: Vec<Entry> = self.prepared.lock().values().cloned().collect();
+        let is_spared = |entry: &&Entry| {
+            now() - entry.time < SENDING_GRACE.as_secs().cast_signed() && has_unsent_volume(&entry.path)
+        };
+        let (spared, others): (Vec<&Entry>, Vec<&Entry>) = entries.iter().partition(is_spared);
+        let needed = needed.saturating_sub(spared.into_iter().map(weight).sum());
         let mut pods = Vec::new();
-        for entry in entries {
-            if bytes == 0 {
-                break;
-            }
-            bytes = bytes.saturating_sub(entry.bytes);
-            pods.extend(Directory::read(&entry.path).map(|it| format!("{}/{}", it.namespace, it.source.pod)));
-            self.abandon(&entry.path, "the disk is full");
+        for entry in shedding::to_free(others, needed, weight) {
+            pods.push(format!("{}/{}", entry.origin.namespace, entry.origin.pod));
+            self.abandon(entry, Shortage::Disk);
         }
         pods
     }
 
-    fn trim(&self, now: i64) {
-        let (kept, others): (Vec<_>, Vec<_>) =
-            self.entries().into_iter().partition(|it| kept_since(&it.path).is_some());
-        let (archives, volumes) = others.into_iter().partition(|it| it.path.join(ARCHIVE).exists());
-        for Candidate { path, .. } in KEPT_VOLUMES.excess(kept, now) {
-            // Partial results that are not stored yet have their own bound.
-            if !path.join(RECORD).exists() || fs::rename(path.join(KEPT), path.join(IDENTITY)).is_err() {
-                self.abandon(&path, "the time for a rescue is over, or too many directories are kept");
-            }
+    fn trim(&self) {
+        let mut due: Vec<Entry> = Vec::new();
+        for content in Content::ALL {
+            let prepared = self.prepared.lock();
+            let alike = prepared.values().filter(|entry| entry.content == content).collect();
+            due.extend(shedding::excess(alike, content.limit()).into_iter().cloned());
         }
-        for entry in ARCHIVES.excess(archives, now).into_iter().chain(VOLUMES.excess(volumes, now)) {
-            self.abandon(&entry.path, "they are too old, or the spool is full");
+        for entry in &due {
+            self.abandon(entry, Shortage::Count);
         }
     }
 
-    fn abandon(&self, entry: &Path, reason: &str) {
-        tracing::warn!(path = %entry.display(), reason, "dropping the files of a Pod");
-        if let Err(error) = self.remove(entry) {
+    fn abandon(&self, entry: &Entry, shortage: Shortage) {
+        tracing::warn!(path = %entry.path.display(), shortage = shortage.label(), "dropping the files of a Pod");
+        if self.try_remove(&entry.path) {
+            self.dropped.lock().push(Dropped { origin: entry.origin.clone(), shortage });
+            self.has_dropped.notify_one();
+        }
+    }
+
+    /// Waits for the entries that were dropped since the last call.
+    pub async fn next_dropped(&self) -> Vec<Dropped> {
+        self.has_dropped.notified().await;
+        std::mem::take(&mut *self.dropped.lock())
+    }
+
+    fn try_remove(&self, entry: &Path) -> bool {
+        let removed = self.remove(entry);
+        if let Err(error) = &removed {
             tracing::warn!(path = %entry.display(), %error, "cannot remove the files of a Pod");
         }
+        removed.is_ok()
     }
 
     fn remove(&self, entry: &Path) -> io::Result<()> {
@@ -276,40 +328,88 @@ impl Spool {
     }
 }
 
+/// Syncs and measures an entry. `None` if it is gone. Blocking.
+fn examine(path: PathBuf) -> Option<Entry> {
+    if let Err(error) = marker::sync(subdirectories(&path).into_iter()) {
+        tracing::warn!(%error, "cannot sync the files of a Pod");
+    }
+    let mut size = tree::size(&path, u64::MAX);
+    // A tree that is too deep to measure reports a size that would overflow a sum.
+    size.bytes = size.bytes.min(1 << 48);
+    let kept = kept_since(&path);
+    let content = match kept {
+        Some(_) => Content::Kept,
+        None if path.join(ARCHIVE).exists() => Content::Archive,
+        None => Content::Volume,
+    };
+    // The move into the spool has set the ctime.
+    let time = kept.or_else(|| Some(fs::metadata(&path).ok()?.ctime()))?;
+    let found = Directory::read(&path);
+    let started = found.as_ref().map_or(time, |found| DateTime::<Utc>::from(found.time).timestamp());
+    let origin = found.map(|Directory { namespace, source, .. }| Origin {
+        namespace,
+        job: source.job,
+        job_uid: source.job_uid,
+        pod: source.pod,
+    });
+    Some(Entry { path, content, origin: origin.unwrap_or_default(), size, time, seconds: time - started })
+}
+
 fn has_unsent_volume(entry: &Path) -> bool {
     entry.join(RECORD).exists() && !entry.join(ARCHIVE).exists()
 }
 
 fn now() -> i64 {
-    chrono::Utc::now().timestamp()
+    Utc::now().timestamp()
 }
 
 #[cfg(test)]
 mod tests {
+    use super::super::results::KEPT;
     use super::*;
 
-    /// The entries that are left after `action`. Each takes 10 bytes.
-    fn left(action: impl Fn(&Spool)) -> String {
+    /// The entries that are left after `action`, and how many are reported as dropped. Each takes 10 bytes, and is the only one of
+    /// a Job with its name. They are written as by release 0.5.0.
+    fn left(age: i64, action: impl Fn(&Spool)) -> (String, usize) {
         let directory = tempfile::tempdir().unwrap();
         let spool = Spool::new(directory.path(), Scratch::open(directory.path()), PathBuf::new());
         let entries = [("archive", &[RECORD, ARCHIVE][..]), ("kept", &[KEPT]), ("unsent", &[KEPT, RECORD])];
         for (name, files) in entries {
-            let entry = spool.directory.join(name);
-            fs::create_dir_all(&entry).unwrap();
-            files.iter().for_each(|file| fs::write(entry.join(file), "").unwrap());
-            spool.prepared.lock().insert(entry, 10);
+            let path = spool.directory.join(name);
+            let collection = serde_json::json!({
+                "volume": "work", "paths": ["out"], "namespace": "lab", "job": name, "job_uid": name, "pod": "pod",
+                "pod_uid": "uid", "index": null, "node": "node",
+            });
+            fs::create_dir_all(&path).unwrap();
+            files.iter().for_each(|file| fs::write(path.join(file), collection.to_string()).unwrap());
+            let mut entry = examine(path.clone()).unwrap();
+            entry.size.bytes = 10;
+            entry.time -= age;
+            spool.prepared.lock().insert(path, entry);
         }
         action(&spool);
-        Vec::from_iter(entries.iter().map(|(name, _)| *name).filter(|name| spool.directory.join(name).exists()))
-            .join(" ")
+        let names: Vec<&str> =
+            entries.iter().map(|(name, _)| *name).filter(|name| spool.directory.join(name).exists()).collect();
+        let dropped = spool.dropped.lock().len();
+        (names.join(" "), dropped)
     }
 
     #[test]
-    fn a_kept_directory_goes_after_a_day_or_as_the_last_resort() {
-        assert_eq!(left(|spool| spool.trim(now() + 23 * 3600)), "archive kept unsent");
-        assert_eq!(left(|spool| spool.trim(now() + 25 * 3600)), "archive unsent");
-        assert_eq!(left(|spool| drop(spool.shed(10))), "archive kept unsent");
-        assert_eq!(left(|spool| drop(spool.shed(11))), "kept unsent");
-        assert_eq!(left(|spool| drop(spool.shed(u64::MAX))), "unsent");
+    fn an_entry_stays_at_any_age_until_its_job_is_gone() {
+        assert_eq!(left(365 * 24 * 3600, Spool::trim), ("archive kept unsent".to_owned(), 0));
+        let expire = |spool: &Spool| {
+            assert_eq!(spool.jobs().len(), 3);
+            spool.expire(&["kept".to_owned(), "archive".to_owned()]);
+        };
+        assert_eq!(left(0, expire), ("unsent".to_owned(), 0));
+    }
+
+    #[test]
+    fn a_short_disk_takes_a_kept_directory_last_and_reports_it() {
+        let shed = |age, bytes| left(age, |spool| drop(spool.shed(bytes, |entry| entry.size.bytes)));
+        assert_eq!(shed(0, 10), ("archive kept unsent".to_owned(), 0));
+        assert_eq!(shed(0, 11), ("kept unsent".to_owned(), 1));
+        assert_eq!(shed(0, u64::MAX), ("unsent".to_owned(), 2));
+        assert_eq!(shed(3600, u64::MAX), (String::new(), 3));
     }
 }

@@ -1,6 +1,7 @@
 //! Stores the results and the checkpoint of a Pod whose containers have exited.
 
 use std::fs;
+use std::io;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -18,13 +19,14 @@ use super::checkpoint::{self, Change, Ending};
 use super::collected::MessageFiles;
 use super::confined::{Mode, Packed, Packer};
 use super::copies::CHECKPOINT;
+use super::directory::{self, Directory};
 use super::error::Error;
 use super::ledger::Ledger;
 use super::node::{Files, RETRY, collection};
 use super::results::{Collection, RECORD};
-use super::scratch::ROOT;
+use super::scratch::{ROOT, unblock};
 use super::status::Status;
-use super::{collected, volume};
+use super::{collected, volume, written};
 use crate::types::uid;
 
 /// For how long storing may make no progress.
@@ -34,11 +36,15 @@ struct Timeout {
     in_words: &'static str,
 }
 
+/// Only for faults of the node or the files. Results wait for the servers without a limit.
 const RESULTS_TIMEOUT: Timeout = Timeout { duration: Duration::from_secs(3600), in_words: "an hour" };
 /// Shorter, because the next attempt or a drain may be waiting for the Pod.
 const CHECKPOINT_TIMEOUT: Timeout = Timeout { duration: Duration::from_secs(600), in_words: "10 minutes" };
 /// For collected files that do not fit the quota. The next attempt can do without them.
 const NO_ROOM_TIMEOUT: Timeout = Timeout { duration: Duration::from_secs(30), in_words: "30 seconds" };
+
+/// Comes early in the warning of results, because the servers cut that.
+const RESCUE_NOTE: &str = "`job download --rescue` gets the uncollected files while the node keeps them";
 
 /// A smaller checkpoint is downloaded again as fast as it is found.
 const KEPT_BYTES_MIN: u64 = 1 << 20;
@@ -79,6 +85,18 @@ struct Link {
     omission: Option<String>,
 }
 
+/// Durably keeps the directory of a Pod that has succeeded, if its program has left work beside its results. Returns whether it has.
+async fn keep_uncollected(pod_directory: &Path, has_gaps: bool) -> io::Result<bool> {
+    let path = pod_directory.to_owned();
+    unblock(move || {
+        if !Directory::read(&path).is_some_and(|found| written::is_worth_rescuing(&found, has_gaps)) {
+            return Ok(false);
+        }
+        directory::keep(&path).and_then(|()| atomic_file::sync_dir(&path)).map(|()| true)
+    })
+    .await
+}
+
 impl Files {
     /// Packs and seals the results of a Pod whose containers have succeeded, and returns warnings. Cancel-safe and repeatable.
     pub async fn store(&self, pod: &Pod, status: &Status) -> Result<String, Error> {
@@ -89,15 +107,20 @@ impl Files {
             let packed = packer.hash(Mode::Complete, &collection.paths).await?;
             let is_incomplete = !collected::paths(&volume.join(ROOT), &collection).is_empty()
                 && checkpoint::origin(&volume, true)?.incomplete;
+            let uploaded = fs::read_to_string(volume.join(volume::WARNING)).unwrap_or_default();
+            let is_kept =
+                (packed.has_gaps || !uploaded.is_empty()) && keep_uncollected(&directory, packed.has_gaps).await?;
             let warnings = [
                 if is_incomplete { INCOMPLETE.to_owned() } else { String::new() },
+                if is_kept { RESCUE_NOTE.to_owned() } else { String::new() },
                 packed.warnings,
-                fs::read_to_string(volume.join(volume::WARNING)).unwrap_or_default(),
+                uploaded,
             ];
             let warning = Vec::from_iter(warnings.into_iter().filter(|text| !text.is_empty())).join("; ");
             Ok(packed.archive.map(|archive| (archive, ResultSource { warning, ..collection.source() })))
         };
-        let sealed = self.seal(&collection, |_| RESULTS_TIMEOUT, status, pack).await?.ok_or(Error::Lost)?;
+        let timeout = |error: &Error| (!error.awaits_servers()).then_some(RESULTS_TIMEOUT);
+        let sealed = self.seal(&collection, timeout, status, pack).await?.ok_or(Error::Lost)?;
         // It is missing if an earlier agent has sealed the same results.
         let _ = fs::remove_file(directory.join(RECORD));
         Ok(sealed.warning)
@@ -127,7 +150,7 @@ impl Files {
             *hashed.lock() = Some((link, saved));
             Ok(Some((archive, source)))
         };
-        let sealed = self.seal(&collection, |_| CHECKPOINT_TIMEOUT, status, pack).await?;
+        let sealed = self.seal(&collection, |_| Some(CHECKPOINT_TIMEOUT), status, pack).await?;
         let mut saved = match sealed.zip(hashed.into_inner()) {
             Some((sealed, (link, saved))) => {
                 let stored = self.store_collected(&volume, &collection, sealed, link, status).await;
@@ -157,7 +180,7 @@ impl Files {
             let mut attempt = open()?;
             attempt.upload(&transfer, None).await.map(drop)
         };
-        let uploaded = self.persist(|_| CHECKPOINT_TIMEOUT, status, upload).await;
+        let uploaded = self.persist(|_| Some(CHECKPOINT_TIMEOUT), status, upload).await;
         match open()?.ledger.stored {
             Some(_) => Ok(Saved { is_progress: true, ..Saved::default() }),
             None => Err(uploaded.err().unwrap_or(Error::Unsynced)),
@@ -180,11 +203,10 @@ impl Files {
     ) -> Result<Packed<Option<Source>>, Error> {
         let keep = async {
             let draft = self.copies.draft()?;
-            let Packed { warnings, has_omitted, .. } =
-                packer.write(Mode::Checkpoint, directory, &draft.path.join(CHECKPOINT)).await?;
+            let packed = packer.write(Mode::Checkpoint, directory, &draft.path.join(CHECKPOINT)).await?;
             self.copies.install(&draft, uid(pod))?;
             let archive = self.copies.hash(uid(pod), pod.namespace()).await?;
-            Ok::<_, Error>(Packed { archive: Some(archive), warnings, has_omitted })
+            Ok::<_, Error>(packed.with(Some(archive)))
         };
         self.discard_copy(uid(pod));
         if (KEPT_BYTES_MIN..=self.copies.room().unwrap_or(0)).contains(&bytes)
@@ -291,7 +313,7 @@ impl Files {
             Ok(archive.map(|archive| (archive, source)))
         };
         let timeout = |error: &Error| {
-            if error.diagnosis().has(CauseType::FilesFull) { NO_ROOM_TIMEOUT } else { CHECKPOINT_TIMEOUT }
+            Some(if error.diagnosis().has(CauseType::FilesFull) { NO_ROOM_TIMEOUT } else { CHECKPOINT_TIMEOUT })
         };
         self.seal(collection, timeout, status, pack).await.map(drop)
     }
@@ -300,7 +322,7 @@ impl Files {
     async fn seal<F: Future<Output = Result<Option<(Source, ResultSource)>, Error>>>(
         &self,
         collection: &Collection,
-        timeout: impl Fn(&Error) -> Timeout,
+        timeout: impl Fn(&Error) -> Option<Timeout>,
         status: &Status,
         pack: impl Fn() -> F,
     ) -> Result<Option<ResultSource>, Error> {
@@ -327,11 +349,11 @@ impl Files {
         self.client.cluster_version().await.is_err_and(|error| client::files::is_temporary(&error))
     }
 
-    /// Repeats `upload` until it succeeds, never can, or makes no progress for the last error's `timeout`. An outage does not count,
-    /// because nothing that waits for the Pod could go on without the servers either.
+    /// Repeats `upload` until it succeeds, never can, or makes no progress for the last error's `timeout`, if it has one. An outage does
+    /// not count, because nothing that waits for the Pod could go on without the servers either.
     async fn persist<T, F: Future<Output = Result<T, Error>>>(
         &self,
-        timeout: impl Fn(&Error) -> Timeout,
+        timeout: impl Fn(&Error) -> Option<Timeout>,
         status: &Status,
         upload: impl Fn(Transfer) -> F,
     ) -> Result<T, Error> {
@@ -357,11 +379,12 @@ impl Files {
                 Err(error) if error.is_final() || error.is_disk_fault() => return Err(error),
                 Err(error) => error,
             };
-            let Timeout { duration, in_words } = timeout(&error);
-            if matches!(error, Error::Transfer(_)) && self.is_outage().await {
+            let limit = timeout(&error);
+            if limit.is_none() || (matches!(error, Error::Transfer(_)) && self.is_outage().await) {
                 *failing_since.lock() = Some(Instant::now());
             }
-            if failing_since.lock().get_or_insert_with(Instant::now).elapsed() >= duration {
+            let waited = failing_since.lock().get_or_insert_with(Instant::now).elapsed();
+            if let Some(Timeout { in_words, .. }) = limit.filter(|limit| waited >= limit.duration) {
                 return Err(Error::Stalled(in_words, Box::new(error)));
             }
             status.failed(&error);

@@ -26,7 +26,7 @@ use super::scratch::{ROOT, unmount};
 use crate::memory::is_mounted;
 use crate::volumes::{executable, sub_path};
 
-const UPPER: &str = "upper";
+pub const UPPER: &str = "upper";
 const WORK: &str = "work";
 /// A warning for the Pod's results.
 pub const WARNING: &str = "warning";

@@ -282,19 +282,11 @@ impl<'a> DiskKeeper<'a> {
 
     async fn delete_files(&self, signal: Signal, missing: i64) {
         let files = &self.shared.containers.sandboxes.files;
-        let mut dropped = Vec::new();
-        if signal.resource() == Signal::Inodes.resource() {
-            // The spool knows only the bytes of its entries, so they go one by one.
-            while self.gauge.worst(signal.resource()).is_some() {
-                let pods = files.reclaim(1).await;
-                if pods.is_empty() {
-                    break;
-                }
-                dropped.extend(pods);
-            }
+        let dropped = if signal.resource() == Signal::Inodes.resource() {
+            files.reclaim_inodes(missing.unsigned_abs()).await
         } else {
-            dropped = files.reclaim(missing.unsigned_abs()).await;
-        }
+            files.reclaim(missing.unsigned_abs()).await
+        };
         if !dropped.is_empty() {
             let message =
                 format!("Removed the unstored files of these Pods to free disk space: {}", dropped.join(", "));

@@ -182,6 +182,15 @@ impl Sandbox {
         }
     }
 
+    /// Takes the Pod's own address out of its status, before it is released. Returns false if the Pod uses the node's.
+    pub fn forget_address(&mut self) -> bool {
+        let is_own = !matches!(self.network, Network::Host);
+        if is_own {
+            self.network = Network::Undecided;
+        }
+        is_own
+    }
+
     fn address(&self) -> Option<Ipv4Addr> {
         match &self.network {
             Network::Own(attachment) => Some(attachment.address),

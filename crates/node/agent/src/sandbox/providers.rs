@@ -172,6 +172,14 @@ impl Sandboxes {
         }
     }
 
+    /// The same for its namespaces and its address too.
+    pub async fn release_all_but_files(&self, pod_uid: &str) {
+        let (removed, ()) = tokio::join!(self.remove_namespaces(pod_uid), self.release_volumes(pod_uid));
+        if let Err(error) = removed {
+            tracing::debug!(pod = pod_uid, %error, "cannot remove a Pod's namespaces; the teardown tries again");
+        }
+    }
+
     /// Releases all that the Pod's sandbox holds, or whatever a crash has left of it. None of its containers may run.
     pub async fn tear_down(&self, pod_uid: &str) -> Result<(), Error> {
         self.runtime.release(pod_uid).await?;

@@ -2,7 +2,7 @@
 
 use std::ops::ControlFlow::{self, Break, Continue};
 
-use api::cause::Diagnosis;
+use api::cause::{CauseType, Diagnosis};
 use api::condition;
 use api::files::{COLLECT_FAILED, FETCHING, STORED_CONDITION, STORING, UNAVAILABLE};
 use chrono::{DateTime, TimeDelta, Utc};
@@ -115,7 +115,9 @@ impl Worker {
         }
         self.store_task_checkpoint().await;
         let files = &self.shared.containers.sandboxes.files;
-        if files.is_kept(&self.name.uid) {
+        // Until a success is reported, the next agent would need the directory in its place, to store the results again.
+        let may_succeed = !self.has_ended() && status::have_containers_succeeded(&self.pod, &self.lives);
+        if files.is_kept(&self.name.uid) && !may_succeed {
             // A rescue may follow the report at once. The teardown tries again.
             let _ = files.release(&self.name.uid);
         }
@@ -141,7 +143,11 @@ impl Worker {
             }
             Some(Err(error)) => {
                 self.keep_files(&error);
-                let why = self.with_disk_cause(shortened(error.diagnosis()));
+                let mut why = error.diagnosis();
+                if error.is_rejection() {
+                    why.message.push_str("; `job download --rescue` gets the files");
+                }
+                let why = self.with_disk_cause(shortened(why));
                 self.set_stored("False", COLLECT_FAILED, why.clone());
                 self.fail(COLLECT_FAILED, why);
             }
@@ -153,6 +159,7 @@ impl Worker {
         let (shared, pod, mut progress) = (self.shared.clone(), self.pod.clone(), Throttled::default());
         let status = progress.status.clone();
         let mut storing = Box::pin(shared.containers.sandboxes.files.store(&pod, &status));
+        let mut is_waiting = false;
         while !self.has_ended() && !self.is_ending() && status::have_containers_succeeded(&self.pod, &self.lives) {
             let circumstances = self.circumstances(shared.renewals.standing());
             let is_late = finished_in_time(&self.pod, &self.lives, circumstances).is_none();
@@ -167,7 +174,13 @@ impl Worker {
                 result = &mut storing => return Some(result),
                 news = self.mailbox.take() => self.hear(news),
                 () = tokio::time::sleep(TICK) => {
-                    self.set_stored("False", STORING, progress.message());
+                    let why = progress.message();
+                    let begins_waiting = !is_waiting && why.has(CauseType::TransferRetrying);
+                    self.set_stored("False", STORING, why);
+                    if begins_waiting {
+                        is_waiting = true;
+                        self.begin_waiting();
+                    }
                     self.report(false);
                 }
             }

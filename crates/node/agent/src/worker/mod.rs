@@ -40,6 +40,7 @@ mod stop;
 mod sync;
 mod task_checkpoint;
 mod transfers;
+mod waiting_results;
 
 use std::future::Future;
 use std::pin::Pin;

@@ -19,7 +19,7 @@ pub async fn announce(session: &Session, job: &Job) {
     let (state, Some(spec), Some(status)) = (JobState::of(job), &job.spec, &job.status) else { return };
     if state.is_finished() && state != JobState::Complete && download::needs_rescue(job) {
         let rescue = Command::new("raftsman job download").arg(job.name()).words("--rescue");
-        report("raftsman", &format!("the node keeps what it could not store for up to a day; get it with {rescue}"));
+        report("raftsman", &format!("the node keeps what it could not store; get it with {rescue}"));
     }
     if state.is_finished() && state != JobState::Complete && status.checkpoints.is_some() {
         let download = Command::new("raftsman job download").arg(job.name()).words("--checkpoint");

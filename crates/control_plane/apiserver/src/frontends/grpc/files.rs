@@ -9,10 +9,10 @@ use axum::Router;
 use proto::raftsman_v1::file_peer_service_server::{FilePeerService, FilePeerServiceServer};
 use proto::raftsman_v1::file_service_server::{FileService, FileServiceServer};
 use proto::raftsman_v1::{
-    BeginBundleRequest, BundleIndex, BundleProgress, BundleRef, ChunkData, DeleteFilesRequest, DeleteFilesResponse,
-    ListFilesRequest, ListFilesResponse, ListResultsRequest, ListResultsResponse, PeerFileFetchRequest,
-    PeerReplicateRequest, PutChunkRequest, PutChunkResponse, ReadChunkRequest, ReleaseResultsRequest,
-    ReleaseResultsResponse, SkipCheckpointRequest, SkipCheckpointResponse,
+    BeginBundleRequest, BundleIndex, BundleProgress, BundleRef, CheckJobsRequest, CheckJobsResponse, ChunkData,
+    DeleteFilesRequest, DeleteFilesResponse, ListFilesRequest, ListFilesResponse, ListResultsRequest,
+    ListResultsResponse, PeerFileFetchRequest, PeerReplicateRequest, PutChunkRequest, PutChunkResponse,
+    ReadChunkRequest, ReleaseResultsRequest, ReleaseResultsResponse, SkipCheckpointRequest, SkipCheckpointResponse,
 };
 use tonic::service::Routes;
 use tonic::{Request, Response, Status};
@@ -86,6 +86,11 @@ impl FileService for Service {
     async fn skip_checkpoint(&self, request: Request<SkipCheckpointRequest>) -> Reply<SkipCheckpointResponse> {
         let (ctx, request) = split(request, |request| &mut request.namespace);
         reply(self.0.skip_checkpoint(&ctx, request).await.map(|()| SkipCheckpointResponse {}))
+    }
+
+    async fn check_jobs(&self, request: Request<CheckJobsRequest>) -> Reply<CheckJobsResponse> {
+        let ctx = context(request.extensions());
+        reply(self.0.gone_jobs(&ctx, request.into_inner().jobs).await.map(|gone_uids| CheckJobsResponse { gone_uids }))
     }
 
     async fn list(&self, request: Request<ListFilesRequest>) -> Reply<ListFilesResponse> {

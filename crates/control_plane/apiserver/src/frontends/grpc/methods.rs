@@ -29,6 +29,7 @@ const OWN: &[(&str, &str, &str, &str)] = &[
     ("Encryption", "Get", "get", "encryption"),
     ("Encryption", "Rotate", "update", "encryption"),
     ("File", "Begin", "create", "files"),
+    ("File", "CheckJobs", "get", "files"),
     ("File", "Delete", "delete", "files"),
     ("File", "GetIndex", "get", "files"),
     ("File", "List", "list", "files"),

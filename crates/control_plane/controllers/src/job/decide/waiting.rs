@@ -173,7 +173,9 @@ fn of_pods(turn: &mut Turn<'_>, active: &[&PodView], head_start: TimeDelta) -> O
     }
     // What holds up one rank says more than the ranks that wait for it, however many they are.
     let held_ranks = if reasons.len() > 1 { reasons.remove(reason::WAITING_FOR_RANK_0) } else { None };
-    let (_, seen) = reasons.into_values().max_by_key(|(pods, _)| *pods)?;
+    // A task that finds no room for its files needs a person, and other waits must not hide that.
+    let lacks_room = |seen: &Seen<'_>| seen.why.is_some_and(|why| why.has(CauseType::FilesFull));
+    let (_, seen) = reasons.into_values().max_by_key(|(pods, seen)| (lacks_room(seen), *pods))?;
     let why = seen.why.cloned().unwrap_or_else(|| Diagnosis::new(seen.node, CauseType::Node.named(seen.node)));
     let mut why = nodes.troubled.explain(why);
     if let Some((ranks, _)) = held_ranks {
