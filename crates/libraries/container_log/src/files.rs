@@ -1,16 +1,18 @@
 //! The log files of one run, in its directory or packed.
 
-use std::os::unix::fs::FileExt;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::{fs, io};
 
-use super::packed::{Ending, Packed};
+use shim::output::{Extent, Stored};
+
+use super::archived::Archived;
+use super::packed::Ending;
 
 #[derive(Clone)]
 pub enum Files {
     Directory(PathBuf),
-    Packed(Arc<Packed>),
+    Packed(Arc<Archived>),
 }
 
 /// Only the shim writes the log. On a broken disk, no exit record follows its end.
@@ -31,10 +33,7 @@ impl Files {
     /// `None`: the file does not exist.
     pub fn open(&self, number: u64) -> io::Result<Option<File>> {
         match self {
-            Files::Directory(dir) => match fs::File::open(shim::output::path(dir, number)) {
-                Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-                opened => opened.map(|file| Some(File::Disk(file))),
-            },
+            Files::Directory(dir) => Ok(Stored::open(dir, number)?.map(File::Disk)),
             Files::Packed(packed) => {
                 let file = |range| File::Packed { log: packed.clone(), number, range };
                 Ok(packed.range(number).map(file))
@@ -49,7 +48,7 @@ impl Files {
         }
     }
 
-    /// Whether the archive's size limit has removed the beginning.
+    /// Whether the archive's size limit has removed a part.
     pub fn is_cut(&self) -> bool {
         matches!(self, Files::Packed(packed) if packed.is_cut())
     }
@@ -64,8 +63,8 @@ impl Files {
 
 /// An open log file.
 pub enum File {
-    Disk(fs::File),
-    Packed { log: Arc<Packed>, number: u64, range: std::ops::Range<u64> },
+    Disk(Stored),
+    Packed { log: Arc<Archived>, number: u64, range: std::ops::Range<u64> },
 }
 
 impl File {
@@ -79,9 +78,17 @@ impl File {
 
     pub fn end(&self) -> io::Result<u64> {
         match self {
-            File::Disk(file) => Ok(file.metadata()?.len()),
+            File::Disk(file) => file.end(),
             File::Packed { range, .. } => Ok(range.end),
         }
+    }
+
+    /// Its extent, if it is full, and the length of the line with it.
+    pub fn extent(&self) -> io::Result<Option<(Extent, usize)>> {
+        let mut last = [0; Extent::BYTES_MAX];
+        let from = self.end()?.saturating_sub(last.len() as u64).max(self.start());
+        let length = self.read_at(&mut last, from)?;
+        Ok(Extent::at_end(&last[..length]))
     }
 
     pub fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize> {

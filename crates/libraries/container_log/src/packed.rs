@@ -1,34 +1,32 @@
 //! The archived form of a log: its files, compressed in independent blocks.
 //!
 //! Blocks keep their file numbers and offsets, so a reader needs only one of them uncompressed at a time, and a read that
-//! started on the node can continue in the archive.
+//! started on the node can continue in the archive. A small log has its blocks, and a large one lists [`crate::parts`] that have them.
 
-use std::collections::VecDeque;
-use std::fs::File;
-use std::io::{self, Read};
+use std::io;
 use std::ops::Range;
 use std::path::Path;
 
-use parking_lot::Mutex;
 use proto::raftsman_v1::{PackedLog, PackedLogBlock};
+use shim::output;
 use shim::record::Exit;
 use zstd::bulk::Compressor;
-use zstd::zstd_safe::CParameter;
 
-/// The compressed size of one log. Older blocks are dropped.
+use super::files::{File, Files};
+use super::parts::{self, PART_BYTES_MAX, PARTS_MAX};
+
+/// The compressed size of a log without parts.
 pub const LOG_BYTES_MAX: usize = 10 << 20;
 /// The size of one upload request.
 pub const UPLOAD_BYTES_MAX: usize = 12 << 20;
-/// The runs in one upload request.
+/// The runs or parts in one upload request.
 pub const UPLOAD_RUNS_MAX: usize = 256;
 /// The runs in one `PendingLogs`.
 pub const PENDING_RUNS_MAX: usize = 5000;
 
-/// With [`BLOCK_BYTES`], this bounds the uncompressed size to 1 GiB.
 const BLOCKS_MAX: usize = 4096;
-const BLOCK_BYTES: usize = 256 << 10;
+const BLOCK_BYTES: u64 = 256 << 10;
 const BLOCK_BYTES_MAX: u32 = 1 << 20;
-const LEVEL: i32 = 1;
 
 /// Losses that only the exit record tells, because no marker could be written.
 #[derive(Clone, Copy, Default)]
@@ -47,43 +45,73 @@ impl Ending {
     }
 }
 
-/// Packs the log of a finished run. Blocking.
-pub fn pack(run_dir: &Path) -> io::Result<PackedLog> {
-    pack_within(run_dir, LOG_BYTES_MAX)
-}
-
-pub(crate) fn pack_within(dir: &Path, bytes_max: usize) -> io::Result<PackedLog> {
-    let numbers = shim::output::numbers(dir)?;
+/// The log of a run that has these files, still without their content.
+pub(crate) fn empty(dir: &Path, numbers: &[u64]) -> PackedLog {
     // A shim creates its first log file before the start record, so this run has lost its log, which is not the same as an empty one.
     let is_lost = numbers.is_empty() && (dir.join("start").exists() || !dir.exists());
-    let mut compressor = Compressor::new(LEVEL)?;
-    compressor.set_parameter(CParameter::ChecksumFlag(true))?;
-    let (mut blocks, mut bytes, mut cut_bytes) = (VecDeque::new(), 0, 0);
-    for number in numbers {
-        let mut file = File::open(shim::output::path(dir, number))?;
-        let (mut buffer, mut offset, mut is_last) = (Vec::new(), 0, false);
-        while !is_last {
-            (&mut file).take((BLOCK_BYTES - buffer.len()) as u64).read_to_end(&mut buffer)?;
-            is_last = buffer.len() < BLOCK_BYTES;
-            // Blocks end with a record, so that any of them can become the first.
-            let last_break = buffer.iter().rposition(|byte| *byte == b'\n').filter(|_| !is_last);
-            let length = last_break.map_or(buffer.len(), |end| end + 1);
-            let data = if length == 0 { Vec::new() } else { compressor.compress(&buffer[..length])? };
-            buffer.drain(..length);
-            bytes += data.len();
+    let Ending { not_stored, crashed } = Ending::read(dir);
+    PackedLog { not_stored: not_stored || is_lost, crashed, ..PackedLog::default() }
+}
+
+/// Compresses the files of a run.
+pub(crate) struct Packer {
+    files: Files,
+    compressor: Compressor<'static>,
+}
+
+impl Packer {
+    pub fn new(dir: &Path) -> io::Result<Packer> {
+        Ok(Packer { files: Files::Directory(dir.to_owned()), compressor: output::compressor()? })
+    }
+
+    pub fn open(&self, number: u64) -> io::Result<File> {
+        self.files.open(number)?.ok_or_else(|| io::Error::new(io::ErrorKind::NotFound, "the log has been deleted"))
+    }
+
+    /// The blocks of a range of a file; one if it is empty.
+    pub fn blocks<'a>(
+        &'a mut self,
+        file: &'a File,
+        number: u64,
+        range: Range<u64>,
+    ) -> impl Iterator<Item = io::Result<PackedLogBlock>> + 'a {
+        let Range { start, end } = range;
+        (start..end.max(start + 1)).step_by(BLOCK_BYTES as usize).map(move |offset| {
+            let mut content = vec![0; (end - offset).min(BLOCK_BYTES) as usize];
+            if file.read_at(&mut content, offset)? < content.len() {
+                return Err(io::Error::new(io::ErrorKind::UnexpectedEof, "the log changed while it was read"));
+            }
+            let data = if content.is_empty() { Vec::new() } else { self.compressor.compress(&content)? };
             // The compressor allocates for the worst case.
             let data = data.into_boxed_slice().into_vec();
-            blocks.push_back(PackedLogBlock { file: number, offset, length: length as u32, data });
-            offset += length as u64;
-            while bytes > bytes_max || blocks.len() > BLOCKS_MAX {
-                let oldest: PackedLogBlock = blocks.pop_front().expect("only blocks have a size");
-                bytes -= oldest.data.len();
-                cut_bytes += u64::from(oldest.length);
+            Ok(PackedLogBlock { file: number, offset, length: content.len() as u32, data })
+        })
+    }
+}
+
+/// Packs the log of a finished run as servers of every release read it. `None`: it needs parts. Blocking.
+pub fn pack(run_dir: &Path) -> io::Result<Option<PackedLog>> {
+    let numbers = output::numbers(run_dir)?;
+    if numbers.windows(2).any(|pair| pair[0] + 1 != pair[1]) {
+        return Ok(None);
+    }
+    let mut packer = Packer::new(run_dir)?;
+    let mut blocks = Vec::new();
+    let mut bytes = 0;
+    for &number in &numbers {
+        let file = packer.open(number)?;
+        // Only a log with a gap needs the extents, and 0.5.0 would take them for damage.
+        let end = file.end()? - file.extent()?.map_or(0, |(_, length)| length as u64);
+        for block in packer.blocks(&file, number, 0..end) {
+            let block = block?;
+            bytes += block.data.len();
+            blocks.push(block);
+            if bytes > LOG_BYTES_MAX || blocks.len() > BLOCKS_MAX {
+                return Ok(None);
             }
         }
     }
-    let Ending { not_stored, crashed } = Ending::read(dir);
-    Ok(PackedLog { blocks: blocks.into(), cut_bytes, not_stored: not_stored || is_lost, crashed })
+    Ok(Some(PackedLog { blocks, ..empty(run_dir, &numbers) }))
 }
 
 /// Why a packed log is not valid.
@@ -93,85 +121,64 @@ pub enum Invalid {
     Size,
     #[error("the blocks of the log are too long, or not in order")]
     Blocks,
+    #[error("a log may have either blocks or at most {PARTS_MAX} parts, each of at most {} MiB", PART_BYTES_MAX >> 20)]
+    Parts,
 }
 
-/// Checks the sizes and the order of the blocks. Their content is checked when it is read.
+/// A range of one file.
+#[derive(Clone, Copy)]
+pub(crate) struct Span {
+    pub file: u64,
+    pub offset: u64,
+    pub length: u64,
+}
+
+impl Span {
+    pub fn end(&self) -> u64 {
+        self.offset + self.length
+    }
+}
+
+/// Of its blocks, or of its parts.
+pub(crate) fn spans(log: &PackedLog) -> Vec<Span> {
+    let blocks =
+        log.blocks.iter().map(|block| Span { file: block.file, offset: block.offset, length: block.length.into() });
+    let parts = log.parts.iter().map(|part| Span { file: part.file, offset: part.offset, length: part.length });
+    blocks.chain(parts).collect()
+}
+
+/// Checks the sizes and the order of the blocks or parts. Their content is checked when it is read.
 pub fn validate(log: &PackedLog) -> Result<(), Invalid> {
     if log.blocks.len() > BLOCKS_MAX || log.blocks.iter().map(|block| block.data.len()).sum::<usize>() > LOG_BYTES_MAX {
         return Err(Invalid::Size);
     }
-    let fits = |block: &PackedLogBlock| block.length <= BLOCK_BYTES_MAX && block.file.max(block.offset) < 1 << 62;
-    let follows = |pair: &[PackedLogBlock]| match pair[0].file.cmp(&pair[1].file) {
+    let has_both = !log.parts.is_empty() && !log.blocks.is_empty();
+    if has_both || log.parts.len() > PARTS_MAX || !log.parts.iter().all(parts::is_valid) {
+        return Err(Invalid::Parts);
+    }
+    let spans = spans(log);
+    let fits = |span: &Span| span.file.max(span.offset).max(span.length) < 1 << 62;
+    let follows = |pair: &[Span]| match pair[0].file.cmp(&pair[1].file) {
         std::cmp::Ordering::Less => pair[1].offset == 0,
-        std::cmp::Ordering::Equal => pair[1].offset == end(&pair[0]),
+        std::cmp::Ordering::Equal => pair[1].offset == pair[0].end(),
         std::cmp::Ordering::Greater => false,
     };
-    if log.blocks.iter().all(fits) && log.blocks.windows(2).all(follows) { Ok(()) } else { Err(Invalid::Blocks) }
+    let is_valid = log.blocks.iter().all(|block| block.length <= BLOCK_BYTES_MAX)
+        && spans.iter().all(fits)
+        && spans.windows(2).all(follows);
+    if is_valid { Ok(()) } else { Err(Invalid::Blocks) }
 }
 
-fn end(block: &PackedLogBlock) -> u64 {
-    block.offset + u64::from(block.length)
+/// Whether the log is valid, and all its own blocks match their checksums.
+pub fn is_intact(log: &PackedLog) -> bool {
+    validate(log).is_ok() && log.blocks.iter().all(|block| block.length == 0 || decompress(block).is_ok())
 }
 
-/// A valid packed log that is being read.
-pub(crate) struct Packed {
-    log: PackedLog,
-    /// The index and the content of the block that was read last.
-    current: Mutex<Option<(usize, Vec<u8>)>>,
-}
-
-impl Packed {
-    pub fn new(log: PackedLog) -> io::Result<Packed> {
-        validate(&log).map_err(io::Error::other)?;
-        Ok(Packed { log, current: Mutex::default() })
-    }
-
-    pub fn is_cut(&self) -> bool {
-        self.log.cut_bytes > 0
-    }
-
-    pub fn ending(&self) -> Ending {
-        Ending { not_stored: self.log.not_stored, crashed: self.log.crashed }
-    }
-
-    pub fn numbers(&self) -> Vec<u64> {
-        let mut numbers: Vec<u64> = self.log.blocks.iter().map(|block| block.file).collect();
-        numbers.dedup();
-        numbers
-    }
-
-    /// The offsets of this file that the log has.
-    pub fn range(&self, file: u64) -> Option<Range<u64>> {
-        let blocks = &self.log.blocks;
-        let first = blocks.partition_point(|block| block.file < file);
-        let own = &blocks[first..blocks.partition_point(|block| block.file <= file)];
-        Some(own.first()?.offset..end(own.last()?))
-    }
-
-    /// Fills `buffer`, unless the file ends before.
-    pub fn read_at(&self, file: u64, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
-        let (blocks, mut filled) = (&self.log.blocks, 0);
-        let mut current = self.current.lock();
-        while filled < buffer.len() {
-            let at = offset + filled as u64;
-            let index = blocks.partition_point(|block| (block.file, end(block)) <= (file, at));
-            let Some(block) = blocks.get(index).filter(|block| block.file == file && block.offset <= at) else { break };
-            let content = match current.take() {
-                Some((cached, content)) if cached == index => content,
-                _ => decompress(block)?,
-            };
-            let rest = &content[(at - block.offset) as usize..];
-            let length = rest.len().min(buffer.len() - filled);
-            buffer[filled..filled + length].copy_from_slice(&rest[..length]);
-            filled += length;
-            *current = Some((index, content));
-        }
-        Ok(filled)
-    }
-}
-
-fn decompress(block: &PackedLogBlock) -> io::Result<Vec<u8>> {
+pub(crate) fn decompress(block: &PackedLogBlock) -> io::Result<Vec<u8>> {
     let length = block.length as usize;
-    let content = zstd::bulk::decompress(&block.data, length).ok().filter(|content| content.len() == length);
-    content.ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, "the archived log is damaged"))
+    zstd::bulk::decompress(&block.data, length).ok().filter(|content| content.len() == length).ok_or_else(damaged)
+}
+
+pub(crate) fn damaged() -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidData, "the archived log is damaged")
 }

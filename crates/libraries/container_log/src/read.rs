@@ -8,10 +8,11 @@ use std::time::Duration;
 use proto::raftsman_v1::PackedLog;
 use tokio::time::Instant;
 
+use super::archived::Archived;
 use super::bookmark::{Bookmark, Position};
 use super::files::Files;
 use super::lines::{Flush, Lines, Selection};
-use super::packed::Packed;
+use super::parts::Source;
 pub use super::records::Loss;
 use super::records::{Item, Records, Timestamp};
 use super::tail;
@@ -66,6 +67,7 @@ pub struct Reader {
     /// The run had ended before the last look at its files.
     has_ended: bool,
     limit: Option<u64>,
+    since: Option<String>,
     /// Known when the log was opened, and not reported yet.
     known_losses: Vec<Loss>,
     /// The latest loss, while no record has followed it.
@@ -89,9 +91,15 @@ impl Reader {
         Reader::new(Files::Directory(dir), request, resume)
     }
 
-    /// Like [`Reader::open_at`], for an archived log. A bookmark from the node is valid here too. Blocking.
-    pub fn open_packed(log: PackedLog, request: Request, resume: Option<Bookmark>) -> io::Result<Reader> {
-        Reader::new(Files::Packed(Arc::new(Packed::new(log)?)), request, resume)
+    /// Like [`Reader::open_at`], for an archived log. A bookmark from the node is valid here too. Blocking; if the log has parts,
+    /// so is each read.
+    pub fn open_packed(
+        log: PackedLog,
+        parts: Box<dyn Source>,
+        request: Request,
+        resume: Option<Bookmark>,
+    ) -> io::Result<Reader> {
+        Reader::new(Files::Packed(Arc::new(Archived::new(log, parts)?)), request, resume)
     }
 
     fn new(files: Files, request: Request, resume: Option<Bookmark>) -> io::Result<Reader> {
@@ -105,10 +113,12 @@ impl Reader {
             (None, Some(count)) => tail::last_lines(&files, &numbers, end, count)?,
             (None, None) => (Bookmark::at(first), true),
         };
-        let records = Records::open(files.clone(), start.earliest())?;
+        let mut records = Records::open(files.clone(), start.earliest())?;
+        if has_ended {
+            records.hold_the_rest()?;
+        }
         let time = first_time(&files, start.earliest())?;
-        let since = request.selection.since.as_deref();
-        let is_needed = since.zip(time).is_none_or(|(since, time)| since.as_bytes() <= time.as_slice());
+        let is_needed = wants_earlier(request.selection.since.as_deref(), time);
         let cause = if files.is_cut() { Loss::Cut } else { Loss::Beginning };
         let beginning = (is_from_first && first != Position::default() && is_needed).then_some(cause);
         let known_losses = beginning.into_iter().chain(loss_at_exit(&files).filter(|_| has_ended)).collect();
@@ -117,6 +127,7 @@ impl Reader {
             follow: request.follow,
             records,
             limit: request.selection.limit,
+            since: request.selection.since.clone(),
             lines: Lines::new(request.selection, start),
             next: Next::Record,
             end,
@@ -232,19 +243,36 @@ impl Reader {
                 self.lines.push(record, at, out);
                 Ok(Next::Record)
             }
-            Item::Gap(loss) if self.just_reported.replace(loss) != Some(loss) => Ok(Next::Report(loss)),
-            Item::Gap(_) | Item::Skipped => Ok(Next::Record),
-            Item::End => Ok(self.at_end(at)),
+            Item::Gap(loss) => self.at_gap(loss),
+            Item::Skipped => Ok(Next::Record),
+            Item::End => self.at_end(at),
         }
     }
 
-    fn at_end(&mut self, at: Position) -> Next {
+    fn at_gap(&mut self, loss: Loss) -> io::Result<Next> {
+        if matches!(loss, Loss::Dropped { .. }) && !self.wants_the_gap()? {
+            return Ok(Next::Record);
+        }
+        Ok(if self.just_reported.replace(loss) == Some(loss) { Next::Record } else { Next::Report(loss) })
+    }
+
+    /// Whether the gap before the next record can have had selected lines.
+    fn wants_the_gap(&self) -> io::Result<bool> {
+        let Some(since) = self.since.as_deref() else { return Ok(true) };
+        Ok(wants_earlier(Some(since), first_time(&self.files, self.records.position())?))
+    }
+
+    fn at_end(&mut self, at: Position) -> io::Result<Next> {
         if self.has_ended || !self.follow {
-            return if at < self.end || self.records.is_cut_off() { Next::CutOff } else { Next::End };
+            return Ok(if at < self.end || self.records.is_cut_off() { Next::CutOff } else { Next::End });
         }
         // The files are read once more after the exit has been seen, so the last bytes are never missed.
         self.has_ended = self.files.has_ended();
-        if self.has_ended { loss_at_exit(&self.files).map_or(Next::Record, Next::Report) } else { Next::Sleep }
+        if !self.has_ended {
+            return Ok(Next::Sleep);
+        }
+        self.records.hold_the_rest()?;
+        Ok(loss_at_exit(&self.files).map_or(Next::Record, Next::Report))
     }
 
     fn within_limit(&mut self, mut data: Vec<u8>) -> Vec<u8> {
@@ -254,6 +282,11 @@ impl Reader {
         }
         data
     }
+}
+
+/// Whether lines before the record of this time can be selected.
+fn wants_earlier(since: Option<&str>, time: Option<Timestamp>) -> bool {
+    since.zip(time).is_none_or(|(since, time)| since.as_bytes() <= time.as_slice())
 }
 
 fn first_time(files: &Files, from: Position) -> io::Result<Option<Timestamp>> {

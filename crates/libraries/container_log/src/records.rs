@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::io::{self, BufRead};
 
-use shim::output::{CONTINUED, LOST, Line};
+use shim::output::{CONTINUED, Extent, LOST, Line};
 
 use super::bookmark::Position;
 use super::files::{File, Files};
@@ -12,6 +12,8 @@ use super::files::{File, Files};
 pub const BLOCK_BYTES: usize = 64 * 1024;
 /// Files are opened ahead of the reader, because an open file survives rotation and the deletion of its Pod.
 const OPEN_AHEAD: usize = 16;
+/// The same once the run has ended: all files of a log within the default limits.
+const OPEN_AHEAD_ENDED: usize = 512;
 
 pub const STREAMS: [&str; 2] = ["stdout", "stderr"];
 
@@ -44,6 +46,11 @@ pub enum Loss {
     Beginning,
     #[error("some output was dropped by log rotation before it could be read")]
     Rotated,
+    #[error("{bytes} bytes of output are missing after the first {after}, because the log exceeded its size limit")]
+    Dropped { after: u64, bytes: u64 },
+    /// A reader has resumed in a file that is gone.
+    #[error("up to {bytes} bytes of output are missing before byte {before}, because the log exceeded its size limit")]
+    Overtaken { before: u64, bytes: u64 },
     #[error("some output could not be stored on the node's disk")]
     NotStored,
     #[error("some output was left out because the log file is damaged")]
@@ -70,6 +77,7 @@ pub struct Records {
     /// `None`: the file at `position` did not exist.
     current: Option<File>,
     ahead: VecDeque<(u64, File)>,
+    ahead_max: usize,
     /// Whole records, of which `consumed` bytes are before `position`.
     block: Vec<u8>,
     consumed: usize,
@@ -80,10 +88,30 @@ pub struct Records {
 impl Records {
     pub fn open(files: Files, position: Position) -> io::Result<Records> {
         let current = files.open(position.file)?;
-        let (ahead, block) = Default::default();
-        let mut records = Records { files, position, current, ahead, block, consumed: 0, is_continued: false };
+        let mut records = Records {
+            files,
+            position,
+            current,
+            ahead: VecDeque::new(),
+            ahead_max: OPEN_AHEAD,
+            block: Vec::new(),
+            consumed: 0,
+            is_continued: false,
+        };
         records.open_ahead()?;
         Ok(records)
+    }
+
+    /// For a run that has ended, whose files may be deleted at any time.
+    pub fn hold_the_rest(&mut self) -> io::Result<()> {
+        self.ahead_max = OPEN_AHEAD_ENDED;
+        self.open_ahead()?;
+        // Across the gap, too.
+        let last = self.ahead.back().map_or(self.position.file, |(number, _)| *number);
+        if self.ahead.len() < self.ahead_max && self.open_after(last)? {
+            self.open_ahead()?;
+        }
+        Ok(())
     }
 
     pub fn position(&self) -> Position {
@@ -109,6 +137,7 @@ impl Records {
                 self.is_continued = true;
                 Item::Skipped
             }
+            None if Extent::parse(stored).is_some() => Item::Skipped,
             None if stored == LOST => Item::Gap(Loss::NotStored),
             None => Item::Gap(Loss::Damaged),
         })
@@ -139,18 +168,36 @@ impl Records {
             self.position.offset += length as u64;
             return Ok(Item::Gap(Loss::Damaged));
         }
-        let Some((number, file)) = self.ahead.pop_front() else { return self.search() };
+        let Some((number, file)) = self.ahead.pop_front() else {
+            // Rotation may have overtaken this reader.
+            return Ok(if self.open_after(self.position.file)? { Item::Skipped } else { Item::End });
+        };
         let is_adjacent = self.current.is_some() && number == self.position.file + 1;
+        let loss = if is_adjacent { (length > 0).then_some(Loss::Damaged) } else { Some(self.gap_before(&file)?) };
         (self.position, self.current, self.is_continued) = (Position { file: number, offset: 0 }, Some(file), false);
-        Ok(match (is_adjacent, length) {
-            (false, _) => Item::Gap(Loss::Rotated),
-            (true, 0) => Item::Skipped,
-            (true, _) => Item::Gap(Loss::Damaged),
-        })
+        Ok(loss.map_or(Item::Skipped, Item::Gap))
+    }
+
+    /// What is missing between the current position and this file.
+    fn gap_before(&self, next: &File) -> io::Result<Loss> {
+        let unmeasured = if self.files.is_cut() { Loss::Cut } else { Loss::Rotated };
+        let Some((Extent { start: before, .. }, _)) = next.extent()? else { return Ok(unmeasured) };
+        let end_of = |file: &File| file.extent().map(|found| found.map(|(extent, _)| extent.end));
+        if let Some(current) = &self.current {
+            let dropped = |after: u64| Loss::Dropped { after, bytes: before.saturating_sub(after) };
+            return Ok(end_of(current)?.map_or(unmeasured, dropped));
+        }
+        let mut kept = 0;
+        if let Some(number) = self.files.numbers()?.into_iter().rfind(|number| *number < self.position.file)
+            && let Some(earlier) = self.files.open(number)?
+        {
+            kept = end_of(&earlier)?.unwrap_or(0);
+        }
+        Ok(Loss::Overtaken { before, bytes: before.saturating_sub(kept) })
     }
 
     fn open_ahead(&mut self) -> io::Result<()> {
-        while self.ahead.len() < OPEN_AHEAD {
+        while self.ahead.len() < self.ahead_max {
             let number = self.ahead.back().map_or(self.position.file, |(number, _)| *number) + 1;
             let Some(file) = self.files.open(number)? else { break };
             self.ahead.push_back((number, file));
@@ -158,12 +205,10 @@ impl Records {
         Ok(())
     }
 
-    /// Looks for any later file, because rotation may have overtaken this reader.
-    fn search(&mut self) -> io::Result<Item<'_>> {
-        let Some(number) = self.files.numbers()?.into_iter().find(|number| *number > self.position.file) else {
-            return Ok(Item::End);
-        };
+    /// Opens the first file after this one. Returns whether one was listed.
+    fn open_after(&mut self, last: u64) -> io::Result<bool> {
+        let Some(number) = self.files.numbers()?.into_iter().find(|number| *number > last) else { return Ok(false) };
         self.ahead.extend(self.files.open(number)?.map(|file| (number, file)));
-        Ok(Item::Skipped)
+        Ok(true)
     }
 }

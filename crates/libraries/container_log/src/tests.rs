@@ -93,6 +93,61 @@ async fn a_follower_that_rotation_overtakes_reports_the_gap() {
     assert_eq!(rest(reader).await, format!("\n{}c\n", notice(Loss::Rotated)));
 }
 
+/// Prints numbered lines of five bytes, into segments of ten lines.
+fn print(files: &mut Files, lines: std::ops::Range<i64>) {
+    for line in lines {
+        let mut times = Timestamps::default();
+        let mut records = Vec::new();
+        times.advance_to(line);
+        Stream::new("stdout").feed(numbered(line..line + 1).as_bytes(), &mut times, &mut records);
+        files.append(&records);
+    }
+    files.await_compression();
+}
+
+fn numbered(lines: std::ops::Range<i64>) -> String {
+    lines.map(|line| format!("{line:04}\n")).collect()
+}
+
+#[tokio::test]
+async fn each_reader_is_told_where_and_how_much_of_a_long_log_is_missing() {
+    let dir = tempfile::tempdir().unwrap();
+    let dir = dir.path();
+    let mut files = Files::create(dir.to_owned(), 50, 3).unwrap();
+    print(&mut files, 0..25);
+    let mut follower = open(dir, None, true);
+    assert_eq!(next(&mut follower).await, numbered(0..25));
+    let bookmark = follower.bookmark();
+    print(&mut files, 25..95);
+    fs::write(dir.join("exit"), "").unwrap();
+
+    let end = numbered(80..95);
+    let whole = numbered(0..10) + &notice(Loss::Dropped { after: 50, bytes: 350 }) + &end;
+    assert_eq!(rest(open(dir, None, false)).await, whole);
+    assert_eq!(rest(open(dir, Some(15), false)).await, end);
+    assert!(rest(open(dir, Some(16), false)).await == whole[45..]);
+    assert_eq!(rest(follower).await, numbered(25..30) + &notice(Loss::Dropped { after: 150, bytes: 250 }) + &end);
+    let resumed = Reader::open_at(dir.to_owned(), Request::default(), Some(bookmark)).unwrap();
+    assert_eq!(rest(resumed).await, notice(Loss::Overtaken { before: 400, bytes: 350 }) + &end);
+    let since =
+        |line: u32| Selection { since: Some(format!("1970-01-01T00:00:00.{line:09}Z")), ..Selection::default() };
+    assert_eq!(rest(select(dir, since(81))).await, numbered(81..95));
+    assert!(rest(select(dir, since(79))).await == whole[50..]);
+}
+
+#[tokio::test]
+async fn a_finished_log_of_many_files_is_read_although_it_is_deleted() {
+    let dir = tempfile::tempdir().unwrap();
+    print(&mut Files::create(dir.path().to_owned(), 50, 30).unwrap(), 0..400);
+    fs::write(dir.path().join("exit"), "").unwrap();
+    let reader = open(dir.path(), None, false);
+    drop(dir);
+    assert_eq!(
+        rest(reader).await,
+        numbered(0..10) + &notice(Loss::Dropped { after: 50, bytes: 500 }) + &numbered(110..400)
+    );
+}
+
 #[tokio::test]
 async fn lost_and_damaged_records_are_reported() {
     let garbage = "\0".repeat(200_000);
@@ -163,7 +218,7 @@ fn write_random(dir: &Path, mut seed: u64) -> [String; 2] {
         seed = seed.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
         (seed >> 33) as usize % below
     };
-    let mut files = Files::create(dir.to_owned(), [1, 300, 20_000, 1 << 20][random(4)], 1000).unwrap();
+    let mut files = Files::create(dir.to_owned(), [1, 300, 20_000, 1 << 20][random(4)], u64::MAX).unwrap();
     let (mut streams, mut times) = (STREAMS.map(Stream::new), Timestamps::default());
     let (mut written, mut records) = (<[String; 2]>::default(), Vec::new());
     for _ in 0..60 {
@@ -177,6 +232,7 @@ fn write_random(dir: &Path, mut seed: u64) -> [String; 2] {
     }
     streams.iter_mut().for_each(|stream| stream.finish(&mut times, &mut records));
     files.append(&records);
+    files.await_compression();
     written
 }
 

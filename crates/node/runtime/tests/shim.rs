@@ -291,7 +291,7 @@ fn after_the_grace_everything_is_killed() {
 fn a_container_that_writes_without_end_is_stopped_within_its_grace() {
     let mut container = Container::start("yes", "trap '' TERM; exec yes", &["output_bytes_max=1000000"]);
     container.word();
-    eventually("it writes", || container.dir.join("output.1").exists());
+    eventually("it writes", || shim::output::numbers(&container.dir).unwrap().len() > 1);
     let pid = pid_of(&container);
     container.stop(500);
     eventually("it is killed", || !is_running(pid));

@@ -1,5 +1,5 @@
 //! The files by which an agent and a container's shim know each other. The agent and the shim (`supervisor` in the crate `runtime`)
-//! both write and read them with this library. It uses std and libc only, for there is a shim in memory for each container.
+//! both write and read them with this library. It uses std, libc and zstd only, for there is a shim in memory for each container.
 //!
 //! Each start of a container has a folder of its own:
 //!
@@ -12,7 +12,7 @@
 //! | `stdin` | agent | a FIFO, where the container has a stdin: who attaches writes to it |
 //! | `mount-points` | runtime | before it creates or uses a temporary mount point on the host, see [`mount_points`] |
 //! | `start` | shim | durable before the container's program runs |
-//! | `output.N` | shim | what the container prints; N grows by one when a file is full |
+//! | `output.N` | shim | what the container prints; N grows by one when a file is full, which then becomes `output.N.zst` |
 //! | `run/usage` | shim | after each sample that differs: the memory and CPU time so far |
 //! | `run/freezes` | shim | when it freezes or thaws the container, see [`freezes`] |
 //! | `termination-log` | container | its last words; like its output, they are durable before `exit` |

@@ -5,43 +5,70 @@
 //! 2026-11-24T20:33:16.123456790Z stderr P the first 16 KiB of a longer one ...
 //! ```
 //!
-//! in files `output.0`, `output.1`, ...: when one is full the next is begun and the oldest removed. So a
-//! reader that holds a number never sees a file change under it, and the size on disk is bounded.
+//! in files `output.0`, `output.1`, ...: when one is full the next is begun, and the full one is compressed to `output.N.zst`. So a
+//! reader that holds a number and an offset never sees the records change under it. [`Files`] bounds the size of the log.
 //!
 //! Timestamps rise strictly across both streams. A line is stored in parts when it is long, or when it stays unfinished for a
-//! while, and records of the other stream may come between its parts. Two markers, [`CONTINUED`] and [`LOST`], let a reader tell
-//! whether it has seen everything. Released shims write neither, and released agents skip both.
+//! while, and records of the other stream may come between its parts. Three markers, [`CONTINUED`], [`LOST`] and [`Extent`], let a
+//! reader tell whether it has seen everything, and how much it has not. Shims up to 0.5.0 write no [`Extent`], compress nothing, and
+//! drop the oldest file.
 
-use std::fs::{self, File, OpenOptions};
-use std::io::{self, Write};
-use std::path::{Path, PathBuf};
+mod background;
+mod compressed;
+mod stored;
+mod writer;
+
+use std::io::Write;
+
+pub use compressed::compressor;
+pub use stored::{Stored, compressed_path, numbers, path, paths};
+pub use writer::Files;
 
 /// Longest text of one stored line; a longer line is stored in parts marked `P`, the last `F`.
 pub const LINE_BYTES_MAX: usize = 16 * 1024;
 
-/// The last line of a file that has a successor.
+/// Follows the last record of a file that has a successor.
 pub const CONTINUED: &[u8] = b"#continued\n";
 /// Stands where records could not be written.
 pub const LOST: &[u8] = b"#lost\n";
 
-/// The output file of this number.
-pub fn path(dir: &Path, number: u64) -> PathBuf {
-    dir.join(format!("output.{number}"))
+/// The time, the stream, the tag and their spaces.
+const PREFIX_BYTES: usize = 40;
+
+/// How many bytes of the program's output a stored line with its line break holds.
+fn printed_bytes(record: &[u8]) -> u64 {
+    let is_full = record.get(PREFIX_BYTES - 2) == Some(&b'F');
+    record.len().saturating_sub(PREFIX_BYTES + usize::from(!is_full)) as u64
 }
 
-/// The numbers of the output files that are there, ascending.
-pub fn numbers(dir: &Path) -> io::Result<Vec<u64>> {
-    let entries = match fs::read_dir(dir) {
-        Ok(entries) => entries,
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
-        Err(error) => return Err(error),
-    };
-    let mut numbers: Vec<u64> = entries
-        .flatten()
-        .filter_map(|entry| entry.file_name().to_str()?.strip_prefix("output.")?.parse().ok())
-        .collect();
-    numbers.sort_unstable();
-    Ok(numbers)
+/// Which bytes of the program's output a file holds. It is the last line of a full file.
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
+pub struct Extent {
+    pub start: u64,
+    pub end: u64,
+}
+
+impl Extent {
+    /// More than its line and the line break before it.
+    pub const BYTES_MAX: usize = 64;
+    const MARKER: &str = "#bytes ";
+
+    fn line(self) -> String {
+        format!("{}{} {}\n", Extent::MARKER, self.start, self.end)
+    }
+
+    /// `line` has its line break.
+    pub fn parse(line: &[u8]) -> Option<Extent> {
+        let numbers = str::from_utf8(line.strip_prefix(Extent::MARKER.as_bytes())?).ok()?;
+        let (start, end) = numbers.strip_suffix('\n')?.split_once(' ')?;
+        Some(Extent { start: start.parse().ok()?, end: end.parse().ok()? })
+    }
+
+    /// The extent in the last bytes of a file, and the length of its line.
+    pub fn at_end(bytes: &[u8]) -> Option<(Extent, usize)> {
+        let line = &bytes[bytes.strip_suffix(b"\n")?.iter().rposition(|byte| *byte == b'\n')? + 1..];
+        Some((Extent::parse(line)?, line.len()))
+    }
 }
 
 /// A stored line.
@@ -156,101 +183,6 @@ fn whole_characters(text: &[u8]) -> usize {
 /// The file that a container finds at its `terminationMessagePath`.
 pub const LAST_WORDS: &str = "termination-log";
 
-/// The files of one container start.
-pub struct Files {
-    dir: PathBuf,
-    current: File,
-    number: u64,
-    size: u64,
-    bytes_max: u64,
-    files_max: u64,
-    /// What could not be written, on a full disk say: the container must not stand still for it.
-    pub lost_bytes: u64,
-    /// A [`LOST`] marker has to precede the next record.
-    has_gap: bool,
-}
-
-impl Files {
-    pub fn create(dir: PathBuf, bytes_max: u64, files_max: u64) -> io::Result<Files> {
-        let current = open(&dir, 0)?;
-        let files_max = files_max.max(1);
-        Ok(Files { dir, current, number: 0, size: 0, bytes_max, files_max, lost_bytes: 0, has_gap: false })
-    }
-
-    /// Appends whole records. A file exceeds the size limit only if a single record does.
-    pub fn append(&mut self, mut records: &[u8]) {
-        if self.has_gap {
-            self.has_gap = self.store(&mut { LOST }).is_err();
-        }
-        if self.has_gap || self.store(&mut records).is_err() {
-            self.has_gap = true;
-            self.lost_bytes += records.len() as u64;
-        }
-    }
-
-    /// After an error, `records` is what was not stored.
-    fn store(&mut self, records: &mut &[u8]) -> io::Result<()> {
-        while !records.is_empty() {
-            let room = self.bytes_max.saturating_sub(self.size + CONTINUED.len() as u64);
-            let length = match whole_records(records, room) {
-                0 if self.size > 0 => {
-                    self.rotate()?;
-                    continue;
-                }
-                0 => records.iter().position(|byte| *byte == b'\n').map_or(records.len(), |end| end + 1),
-                length => length,
-            };
-            let before = self.size;
-            let written = self.write(&records[..length]);
-            *records = &records[(self.size - before) as usize..];
-            written?;
-        }
-        Ok(())
-    }
-
-    /// After a short write it removes the torn record, which would swallow the next one.
-    fn write(&mut self, records: &[u8]) -> io::Result<()> {
-        let Err(error) = self.current.write_all(records) else {
-            self.size += records.len() as u64;
-            return Ok(());
-        };
-        let written = self.current.metadata()?.len().saturating_sub(self.size);
-        self.size += whole_records(records, written) as u64;
-        self.current.set_len(self.size)?;
-        Err(error)
-    }
-
-    /// Before the exit is told: its output and its last words survive what its exit code survives.
-    pub fn sync(&self) -> io::Result<()> {
-        numbers(&self.dir)?.into_iter().rev().try_for_each(|number| crate::disk::sync(&path(&self.dir, number)))?;
-        // This comes last, because the container can make it fail.
-        crate::disk::sync(&self.dir.join(LAST_WORDS))
-    }
-
-    fn rotate(&mut self) -> io::Result<()> {
-        let next = open(&self.dir, self.number + 1)?;
-        // Neither a missing marker nor a file too many is a reason to lose records.
-        let _ = self.write(CONTINUED);
-        self.current = next;
-        self.number += 1;
-        self.size = 0;
-        if let Some(oldest) = self.number.checked_sub(self.files_max) {
-            let _ = fs::remove_file(path(&self.dir, oldest));
-        }
-        Ok(())
-    }
-}
-
-/// The length of the records that fit into `room` bytes.
-fn whole_records(records: &[u8], room: u64) -> usize {
-    let room = records.len().min(usize::try_from(room).unwrap_or(usize::MAX));
-    records[..room].iter().rposition(|byte| *byte == b'\n').map_or(0, |end| end + 1)
-}
-
-fn open(dir: &Path, number: u64) -> io::Result<File> {
-    OpenOptions::new().create(true).append(true).open(path(dir, number))
-}
-
 /// `2026-11-24T20:33:16.123456789Z` into `out`, always with nine digits, so that times sort as text.
 fn write_rfc3339(out: &mut Vec<u8>, wall_ns: i64) {
     let seconds: libc::time_t = wall_ns.div_euclid(1_000_000_000);
@@ -281,12 +213,6 @@ mod tests {
         String::from_utf8(out).unwrap().split_inclusive('\n').map(|line| line.split_once(' ').unwrap().1).collect()
     }
 
-    fn directory(name: &str) -> PathBuf {
-        let dir = std::env::temp_dir().join(format!("raftsman-output-{}-{name}", std::process::id()));
-        fs::create_dir_all(&dir).unwrap();
-        dir
-    }
-
     #[test]
     fn timestamps_rise_within_a_read_and_when_the_clock_is_set_back() {
         let (mut times, mut out) = (Timestamps::default(), Vec::new());
@@ -305,18 +231,6 @@ mod tests {
         let stored = lines(&mut Stream::new("stdout"), &[text.as_bytes()]);
         assert_eq!(stored.replace("stdout P ", "").replace('\n', ""), text);
         assert_eq!([&b"a\xe2\x82"[..], b"a\xff", b"\xf0\x9f\x98", b""].map(whole_characters), [1, 2, 0, 0]);
-    }
-
-    #[test]
-    fn records_that_cannot_be_written_leave_a_marker() {
-        let dir = directory("lost");
-        let mut files = Files::create(dir.clone(), 30, 3).unwrap();
-        fs::create_dir(path(&dir, 1)).unwrap();
-        files.append(b"the first record\nsecond\n");
-        fs::remove_dir(path(&dir, 1)).unwrap();
-        files.append(b"third\n");
-        assert_eq!((files.lost_bytes, fs::read(path(&dir, 1)).unwrap()), (7, b"#lost\nthird\n".to_vec()));
-        fs::remove_dir_all(&dir).unwrap();
     }
 
     #[test]
@@ -349,24 +263,5 @@ mod tests {
         let sizes: Vec<(usize, bool)> =
             out.lines().map(|line| (line.len() - "stderr F ".len(), line.contains(" P "))).collect();
         assert_eq!(sizes, [(LINE_BYTES_MAX, true), (LINE_BYTES_MAX, true), (5, false)]);
-    }
-
-    #[test]
-    fn old_files_go_and_none_grows_past_its_bound() {
-        let dir = directory("bound");
-        let mut files = Files::create(dir.clone(), 100, 3).unwrap();
-        files.append(format!("{}\n", "x".repeat(27)).repeat(40).as_bytes());
-        assert!(fs::read(path(&dir, 12)).unwrap().ends_with(CONTINUED));
-        let mut names: Vec<_> = fs::read_dir(&dir)
-            .unwrap()
-            .map(|entry| {
-                let entry = entry.unwrap();
-                assert!(entry.metadata().unwrap().len() <= 100);
-                entry.file_name().into_string().unwrap()
-            })
-            .collect();
-        names.sort();
-        assert_eq!(names, ["output.11", "output.12", "output.13"]);
-        fs::remove_dir_all(&dir).unwrap();
     }
 }

@@ -12,7 +12,9 @@ use std::path::{Path, PathBuf};
 /// As the agent has fully worked it out: nothing is defaulted in the file.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Spec {
+    /// The program's bytes in one segment of the log, see [`crate::output::Files`].
     pub output_bytes_max: u64,
+    /// The segments that are kept.
     pub output_files_max: u64,
     /// How long the container may take to begin, and then its program.
     pub begin_within_ms: u64,
@@ -64,7 +66,7 @@ impl Default for Spec {
     fn default() -> Spec {
         Spec {
             output_bytes_max: 10 * 1024 * 1024,
-            output_files_max: 5,
+            output_files_max: 10,
             // A kubelet gives its runtime as long.
             begin_within_ms: 120_000,
             grace_ms: 30_000,

@@ -8,9 +8,9 @@ pub struct Settings {
     pub single_process_oom_kill: bool,
     /// The soft limit on open files. The agent's hard limit caps it.
     pub open_files: u64,
-    /// The size at which a log file is rotated.
+    /// The program's bytes in one segment of a log.
     pub log_max_bytes: u64,
-    /// The log files kept for each run of a container, including the current one.
+    /// The segments kept for each run of a container: the first, and the last ones.
     pub log_max_files: u64,
     /// How long a container may stay frozen before it is killed. Zero: self-fencing stops containers with signals.
     pub freeze_timeout: Duration,
@@ -22,7 +22,7 @@ impl Settings {
         // Enough for servers, and still quick for programs that close every possible descriptor.
         open_files: 65_536,
         log_max_bytes: 10 << 20,
-        log_max_files: 5,
+        log_max_files: 10,
         freeze_timeout: Duration::from_secs(12 * 3600),
     };
 }
