@@ -10,7 +10,7 @@ use crate::{condition, node_features};
 
 pub(crate) const DEFAULT_CONTAINER: &str = "kubectl.kubernetes.io/default-container";
 
-/// The condition of a finished Pod with a log of which the archive takes only the end.
+/// The condition of a finished Pod with a log of which the archive may take only a part.
 pub const EXCEEDS_ARCHIVE: &str = "LogExceedsArchive";
 /// The condition of a node whose logs have waited unusually long for the archive, or half fill its spool.
 pub const BACKLOG: &str = "LogBacklog";

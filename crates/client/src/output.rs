@@ -39,14 +39,15 @@ impl Client {
     /// Stores logs in the archive, and returns one result for each. It tries the next server while one accepts none of them,
     /// without moving the client's other calls there.
     pub async fn upload_logs(&self, uploads: Vec<LogUpload>) -> Result<Vec<LogUploadResult>, Error> {
-        let (request, current) = (UploadLogsRequest { uploads }, self.server());
-        let mut outcome = self.upload_to(&current, &request).await;
+        let request = UploadLogsRequest { uploads, checks: Vec::new() };
+        let current = self.server();
+        let mut outcome = self.upload_logs_to(&current, &request).await;
         for server in self.each_server() {
             if outcome.as_ref().is_ok_and(|results| results.iter().any(|result| !result.retry)) {
                 break;
             }
             if !server.is(&current) {
-                outcome = match (outcome, self.upload_to(&server, &request).await) {
+                outcome = match (outcome, self.upload_logs_to(&server, &request).await) {
                     (Ok(earlier), Ok(latest)) => Ok(with_earlier_causes(latest, &earlier)),
                     (Err(earlier), Err(latest)) if earlier.is_absence() => Err(latest),
                     (earlier, latest) => latest.or(earlier),
@@ -56,19 +57,28 @@ impl Client {
         outcome
     }
 
-    async fn upload_to(&self, server: &Server, request: &UploadLogsRequest) -> Result<Vec<LogUploadResult>, Error> {
+    /// All servers, in the order in which to try them.
+    pub fn current_server_first(&self) -> Vec<Server> {
+        let current = self.server();
+        let mut servers = self.each_server();
+        servers.sort_by_key(|server| !server.is(&current));
+        servers
+    }
+
+    /// One result for each upload and each check, from this server only.
+    pub async fn upload_logs_to(
+        &self,
+        server: &Server,
+        request: &UploadLogsRequest,
+    ) -> Result<Vec<LogUploadResult>, Error> {
         let path = PathAndQuery::from_static("/raftsman.v1.LogArchiveService/Upload");
         let server = server.for_upload(&self.servers.config(), request.encoded_len())?;
         let UploadLogsResponse { results } = self.call_on(&server, path, request.clone()).await?;
-        if results.len() == request.uploads.len() {
+        let count = request.uploads.len() + request.checks.len();
+        if results.len() == count {
             return Ok(results);
         }
-        Err(Error::Config(format!(
-            "{} returned {} results for {} logs",
-            server.url,
-            results.len(),
-            request.uploads.len()
-        )))
+        Err(Error::Config(format!("{} returned {} results for {count} logs", server.url, results.len())))
     }
 
     /// For servers: the runs that the client's server stores itself.
@@ -83,7 +93,7 @@ impl Client {
 
     /// For servers: makes the client's server fetch and store these runs.
     pub async fn copy_peer_logs(&self, request: PeerLogCopyRequest) -> Result<PeerLogCopyResponse, Error> {
-        let server = self.server().for_upload(&self.servers.config(), 0)?;
+        let server = self.server().for_upload(&self.servers.config(), request.encoded_len())?;
         self.call_on(&server, PathAndQuery::from_static("/raftsman.v1.LogPeerService/Copy"), request).await
     }
 

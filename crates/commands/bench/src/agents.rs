@@ -88,7 +88,7 @@ fn config(args: &AgentsArgs, number: u16, ready: oneshot::Sender<()>) -> Result<
         network: agent::network::Options::default(),
         dns: agent::dns::Settings { program: PathBuf::new(), resolv_conf: PathBuf::new(), loopback: false },
         containers: agent::runtime::Settings::DEFAULT,
-        log_spool_bytes: 1 << 30,
+        log_spool_bytes: None,
         needs_overlay: false,
         max_pods: 110,
         expire_after_seconds: 0,

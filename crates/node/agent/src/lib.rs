@@ -94,8 +94,9 @@ pub struct Config {
     pub network: network::Options,
     pub dns: dns::Settings,
     pub containers: runtime::Settings,
-    /// The most that is kept of logs which wait for the archive after their Pod or run has been removed.
-    pub log_spool_bytes: u64,
+    /// The most that is kept of logs which wait for the archive after their Pod or run has been removed. `None`: as much as
+    /// the disk has room for.
+    pub log_spool_bytes: Option<u64>,
     /// Whether containers run in images, rather than all on the node's own root.
     pub needs_overlay: bool,
     pub max_pods: u32,

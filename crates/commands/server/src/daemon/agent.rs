@@ -119,15 +119,18 @@ pub struct ContainerArgs {
     /// Soft limit on a container's open files, capped at the agent's hard limit
     #[arg(long, value_name = "N", env = "RAFTSMAN_CONTAINER_OPEN_FILES", default_value_t = Settings::DEFAULT.open_files, value_parser = clap::value_parser!(u64).range(64..=1 << 30))]
     container_open_files: u64,
-    /// Size at which a container's log file is rotated, from 1Ki to 1Ti
+    /// Size of one segment of a container's log, in bytes that the program has printed, from 1Ki to 1Ti. The first segment is
+    /// always kept
     #[arg(long, value_name = "QUANTITY", env = "RAFTSMAN_CONTAINER_LOG_MAX_SIZE", default_value = "10Mi", value_parser = log_size)]
     container_log_max_size: u64,
-    /// Number of log files kept for each run of a container, including the current one, from 2 to 1000
+    /// Number of segments up to which the log of a container's run is whole, from 2 to 1000. A longer log loses segments after
+    /// its first
     #[arg(long, value_name = "N", env = "RAFTSMAN_CONTAINER_LOG_MAX_FILES", default_value_t = Settings::DEFAULT.log_max_files, value_parser = clap::value_parser!(u64).range(2..=1000))]
     container_log_max_files: u64,
-    /// Size up to which the logs of deleted Pods are kept while they wait for the log archive, from 1Ki to 1Ti
-    #[arg(long, value_name = "QUANTITY", env = "RAFTSMAN_LOG_SPOOL_SIZE", default_value = "1Gi", value_parser = log_size)]
-    log_spool_size: u64,
+    /// Size up to which the logs of deleted Pods are kept while they wait for the log archive, from 1Ki to 1Ti [default:
+    /// until the disk is short of space]
+    #[arg(long, value_name = "QUANTITY", env = "RAFTSMAN_LOG_SPOOL_SIZE", value_parser = log_size)]
+    log_spool_size: Option<u64>,
     /// How long containers stay frozen while the node cannot reach the control plane, before they are killed; at most 30d. With 0
     /// they are not frozen, but stopped with SIGTERM and SIGKILL
     #[arg(long, value_name = "DURATION", env = "RAFTSMAN_FREEZE_TIMEOUT", default_value = "12h", value_parser = freeze_timeout)]

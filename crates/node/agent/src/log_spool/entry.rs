@@ -1,26 +1,39 @@
 //! One run in the spool, and its files. All functions block.
 
+use std::ffi::OsString;
 use std::fs::{self, DirBuilder};
 use std::io;
 use std::os::unix::fs::{DirBuilderExt, MetadataExt};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use api::deadline_signal::SIGNALED;
 use api::time::to_time;
-use container_log::packed;
+use container_log::{packed, parts};
 use images::tree::Size;
 use prost::Message;
-use proto::raftsman_v1::LogRun;
+use proto::raftsman_v1::{LogRun, PackedLog};
 use shim::output;
 use shim::record::{self, Interruption};
 
 use crate::runtime::{LOG_RUN, LOG_RUN_DONE};
 use crate::types::{Exit, StartId};
 
-/// A run counts as at least this much, so that the spool's size also bounds its number of entries, and so the agent's memory.
-const BYTES_MIN: u64 = 32 << 10;
-/// A log of this size fits into the archive, although compression can add a little.
-const FITS_ARCHIVE_BYTES: u64 = packed::LOG_BYTES_MAX as u64 / 10 * 9;
+/// A log of one file of this size needs no parts, although compression can add a little.
+const SMALL_BYTES: u64 = packed::LOG_BYTES_MAX as u64 / 10 * 9;
+/// The same for a log with compressed files, which must not keep a batch waiting while they are read.
+const SMALL_COMPRESSED_BYTES: u64 = 1 << 20;
+/// In an entry's directory: one server has the log. It holds the end reason with which the log was uploaded.
+const STORED: &str = "stored";
+
+/// How a log is uploaded.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub enum Shape {
+    Small,
+    /// In parts, if the servers take them.
+    Large,
+    NeedsParts,
+}
 
 #[derive(Clone)]
 pub struct Entry {
@@ -28,14 +41,20 @@ pub struct Entry {
     /// In the spool, or the run's own directory if the disk had no room for links.
     pub dir: PathBuf,
     pub size: Size,
-    /// The numbers of its log files when it ended.
-    outputs: Vec<u64>,
+    /// The names of its log files when it ended.
+    outputs: Vec<OsString>,
     pub finished_ns: i64,
     pub is_success: bool,
     /// False if the disk has refused it, and probably the last output too.
     pub has_exit_record: bool,
-    /// Uploads that have failed.
+    pub shape: Shape,
+    /// Of a large log, once it has been computed.
+    pub manifest: Option<Arc<PackedLog>>,
+    /// One server has the log, and it waits for its second copy.
+    pub is_stored: bool,
+    /// Uploads that have failed, or checks that have found no second copy.
     pub attempts: u32,
+    pub failed_reads: u32,
 }
 
 impl Entry {
@@ -64,11 +83,10 @@ impl Entry {
     }
 
     fn ended(dir: &Path, run: LogRun, exit: Exit) -> io::Result<Entry> {
-        let mut size = Size { bytes: 0, files: 3 };
-        let outputs = output::numbers(dir)?;
-        for &number in &outputs {
-            size = Size { bytes: size.bytes + fs::metadata(output::path(dir, number))?.len(), files: size.files + 1 };
-        }
+        let paths = output::paths(dir)?;
+        let size = Size { bytes: total_bytes(&paths)?, files: paths.len() as u64 + 3 };
+        let small_bytes = if paths.len() > 1 { SMALL_COMPRESSED_BYTES } else { SMALL_BYTES };
+        let outputs = paths.iter().filter_map(|path| path.file_name()).map(OsString::from).collect();
         let finished_ns = exit.finished_at.timestamp_nanos_opt().unwrap_or_default();
         let is_success = exit.is_success();
         let run = LogRun {
@@ -88,7 +106,11 @@ impl Entry {
             finished_ns,
             is_success,
             has_exit_record: true,
+            shape: if size.bytes > small_bytes { Shape::Large } else { Shape::Small },
+            manifest: None,
+            is_stored: false,
             attempts: 0,
+            failed_reads: 0,
         })
     }
 
@@ -96,31 +118,56 @@ impl Entry {
         id_of(&self.run)
     }
 
-    /// What it counts toward the spool's size.
-    pub fn weight(&self) -> u64 {
-        self.size.bytes.max(BYTES_MIN)
-    }
-
     /// Whether the archive takes the whole log, however badly it compresses.
     pub fn surely_fits_archive(&self) -> bool {
-        self.has_exit_record && self.size.bytes <= FITS_ARCHIVE_BYTES
+        self.has_exit_record && parts::surely_fits(self.outputs.len(), self.size.bytes)
     }
 
     /// Whether only the spool still has its files, so that dropping it frees space.
     pub fn is_orphan(&self) -> bool {
-        fs::metadata(output::path(&self.dir, self.last_file())).ok().is_none_or(|file| file.nlink() == 1)
+        let last = self.outputs.last().and_then(|name| fs::metadata(self.dir.join(name)).ok());
+        last.is_none_or(|file| file.nlink() == 1)
     }
 
-    fn last_file(&self) -> u64 {
-        output::numbers(&self.dir).ok().and_then(|numbers| numbers.last().copied()).unwrap_or(0)
+    /// A new reason needs a new upload.
+    pub fn set_end_reason(&mut self, reason: &str) {
+        if self.run.end_reason != reason {
+            reason.clone_into(&mut self.run.end_reason);
+            self.is_stored = false;
+        }
+    }
+
+    /// Without this mark, the next agent uploads the run again. That is harmless, so errors are ignored.
+    pub fn mark_stored(&self) {
+        let _ = fs::write(self.dir.join(STORED), &self.run.end_reason);
+    }
+
+    pub fn unmark_stored(&self) {
+        let _ = fs::remove_file(self.dir.join(STORED));
+    }
+
+    pub fn has_stored_mark(&self) -> bool {
+        fs::read_to_string(self.dir.join(STORED)).is_ok_and(|reason| reason == self.run.end_reason)
+    }
+
+    /// Applies `pack` to its directory, and fails if the log was deleted meanwhile.
+    pub fn pack(&self, pack: impl FnOnce(&Path) -> io::Result<Option<PackedLog>>) -> io::Result<Option<PackedLog>> {
+        let files = output::numbers(&self.dir)?;
+        let log = pack(&self.dir)?;
+        // Afterward, so that a deleted log is not archived as an empty one.
+        let is_present = !self.has_exit_record || self.dir.join("exit").exists();
+        if files.is_empty() || output::numbers(&self.dir)? != files || !is_present {
+            return Err(io::Error::new(io::ErrorKind::NotFound, "the log has been deleted"));
+        }
+        Ok(log.map(|log| PackedLog { crashed: log.crashed || !self.has_exit_record, ..log }))
     }
 
     /// Links its files into `target`. The exit record comes last, so an entry that has one is complete.
     pub fn link(&mut self, target: PathBuf) -> io::Result<()> {
         create(&target)?;
         let link = |name: &str| fs::hard_link(self.dir.join(name), target.join(name));
-        for &number in &self.outputs {
-            fs::hard_link(output::path(&self.dir, number), output::path(&target, number))?;
+        for name in &self.outputs {
+            fs::hard_link(self.dir.join(name), target.join(name))?;
         }
         if self.dir.join("interruption").exists() {
             link("interruption")?;
@@ -191,16 +238,14 @@ pub fn is_done(run_dir: &Path) -> bool {
     run_dir.join(LOG_RUN_DONE).exists() || output::numbers(run_dir).is_ok_and(|files| files.is_empty())
 }
 
-/// Whether the archive takes only the end of the log in a Pod's directory.
+/// Whether the archive may take only a part of the log in a Pod's directory.
 pub fn exceeds_archive(run_dir: &Path) -> bool {
-    may_exceed_archive(run_dir) && !packed::pack(run_dir).is_ok_and(|log| log.cut_bytes == 0)
+    let paths = output::paths(run_dir).unwrap_or_default();
+    !parts::surely_fits(paths.len(), total_bytes(&paths).unwrap_or(0))
 }
 
-/// Judged by its uncompressed size.
-pub fn may_exceed_archive(run_dir: &Path) -> bool {
-    let files = output::numbers(run_dir).unwrap_or_default().into_iter();
-    let bytes: u64 = files.filter_map(|number| Some(fs::metadata(output::path(run_dir, number)).ok()?.len())).sum();
-    bytes > FITS_ARCHIVE_BYTES
+fn total_bytes(paths: &[PathBuf]) -> io::Result<u64> {
+    paths.iter().map(|path| fs::metadata(path).map(|file| file.len())).sum()
 }
 
 /// Without this mark, the next agent would upload the run again. That is harmless, so errors are ignored.

@@ -10,6 +10,7 @@ type Counters = Family<[(&'static str, &'static str); 1], Counter>;
 pub struct Metrics {
     pub runs: Gauge,
     pub bytes: Gauge,
+    pub single_copy: Gauge,
     pub stored: Counter,
     pub discarded: Counter,
     pub failed: Counter,
@@ -21,9 +22,13 @@ pub struct Metrics {
 impl Metrics {
     pub fn register(registry: &mut Registry) -> Metrics {
         let (runs, bytes, uploads, dropped): (Gauge, Gauge, Counters, Counters) = Default::default();
-        let help = "Finished container runs whose logs wait for upload to the log archive";
+        let help =
+            "Finished container runs whose logs wait for upload to the log archive, or for their second copy there";
         registry.register("raftsman_agent_log_spool_runs", help, runs.clone());
         registry.register("raftsman_agent_log_spool_bytes", "Size of the logs that wait for upload", bytes.clone());
+        let single_copy: Gauge = Gauge::default();
+        let help = "Of the runs in the spool, those whose logs one server has, and that wait for their second copy";
+        registry.register("raftsman_agent_log_spool_uncopied_runs", help, single_copy.clone());
         let help = "Attempts to upload the log of a run, by result: stored, discarded (by the server, for example because \
                     the archive is off) or failed (and retried)";
         registry.register("raftsman_agent_log_uploads", help, uploads.clone());
@@ -35,6 +40,7 @@ impl Metrics {
         Metrics {
             runs,
             bytes,
+            single_copy,
             stored: result("stored"),
             discarded: result("discarded"),
             failed: result("failed"),

@@ -1,4 +1,4 @@
-//! The runs that wait for upload, and the bound on them.
+//! The runs that wait for their upload or their second copy.
 
 use std::collections::HashMap;
 use std::fs;
@@ -10,7 +10,6 @@ use std::time::Instant;
 
 use api::pod_end::EndReason;
 use chrono::{DateTime, TimeDelta, Utc};
-use images::tree::Size;
 use pacing::Throttle;
 use parking_lot::Mutex;
 use prometheus_client::metrics::counter::Counter;
@@ -18,8 +17,10 @@ use prometheus_client::registry::Registry;
 use proto::raftsman_v1::{LogRun, PendingLogs};
 use tokio::sync::Notify;
 
+use super::bound::Bound;
 use super::entry::{self, Entry};
 use super::metrics::Metrics;
+use super::progress::Queue;
 use crate::runtime::LOG_RUN_DONE;
 use crate::runtime::listing::{is_plain, names};
 use crate::types::{Exit, StartId};
@@ -31,11 +32,12 @@ const FAILURE_BYTES_MAX: usize = 768;
 pub struct LogSpool {
     dir: PathBuf,
     pods: PathBuf,
-    bytes_max: u64,
+    pub(super) bound: Bound,
     /// Held while one entry's files change, and only on blocking threads.
     pub(super) files: Mutex<()>,
     state: Mutex<State>,
-    pub(super) added: Notify,
+    /// For each queue.
+    pub(super) added: [Notify; 2],
     pub(super) metrics: Metrics,
 }
 
@@ -52,16 +54,17 @@ struct State {
     /// The entries that an earlier agent left have been read.
     is_loaded: bool,
     warnings: Throttle,
-    /// Why the latest upload failed.
-    failure: Option<String>,
+    /// For each queue, why its latest upload failed.
+    failures: [Option<String>; 2],
 }
 
 impl LogSpool {
-    /// `bytes_max` bounds the logs that only the spool still has.
-    pub fn new(data_dir: &Path, bytes_max: u64, registry: &mut Registry) -> Arc<LogSpool> {
+    /// `bytes_max` bounds the logs that only the spool still has. Without it, they stay until the disk is short.
+    pub fn new(data_dir: &Path, bytes_max: Option<u64>, registry: &mut Registry) -> Arc<LogSpool> {
         let (dir, pods, metrics) = (data_dir.join("log-spool"), data_dir.join("pods"), Metrics::register(registry));
         let (files, state, added) = Default::default();
-        Arc::new(LogSpool { dir, pods, bytes_max, files, state, added, metrics })
+        let bound = bytes_max.map_or(Bound::Runs, Bound::Bytes);
+        Arc::new(LogSpool { dir, pods, bound, files, state, added, metrics })
     }
 
     /// Runs one of the methods that block on a thread of its own.
@@ -164,8 +167,9 @@ impl LogSpool {
         if state.end_reasons.insert(pod_uid.to_owned(), reason) == Some(reason) {
             return false;
         }
-        let runs = state.entries.values_mut().map(|entry| &mut entry.run);
-        runs.filter(|run| run.pod_uid == pod_uid).for_each(|run| reason.word().clone_into(&mut run.end_reason));
+        for entry in state.entries.values_mut().filter(|entry| entry.run.pod_uid == pod_uid) {
+            self.change(entry, |entry| entry.set_end_reason(reason.word()));
+        }
         true
     }
 
@@ -180,7 +184,7 @@ impl LogSpool {
         self.state.lock().entries.get(id).is_some_and(Entry::surely_fits_archive)
     }
 
-    /// Whether the archive takes only the end of one of the Pod's logs. Blocking.
+    /// Whether the archive may take only a part of one of the Pod's logs. Blocking.
     pub fn exceeds_archive(&self, pod_uid: &str) -> bool {
         self.runs_of(pod_uid).iter().any(|id| entry::exceeds_archive(&self.run_dir(id)))
     }
@@ -188,23 +192,25 @@ impl LogSpool {
     /// Whether the Pod has runs, and all of them have ended, left the spool, and fit into the archive. Blocking.
     pub fn is_done_with(&self, pod_uid: &str) -> bool {
         let runs = self.runs_of(pod_uid);
-        let is_done = |dir: PathBuf| dir.join(LOG_RUN_DONE).exists() && !entry::may_exceed_archive(&dir);
+        let is_done = |dir: PathBuf| dir.join(LOG_RUN_DONE).exists() && !entry::exceeds_archive(&dir);
         !runs.is_empty() && runs.iter().map(|id| self.run_dir(id)).all(is_done)
     }
 
     /// Whether uploads lag so much that deleting finished Pods could push their logs out of the spool.
     pub fn has_backlog(&self, now: DateTime<Utc>) -> bool {
         let (state, overdue) = (self.state.lock(), (now - BACKLOG_AFTER).timestamp_nanos_opt().unwrap_or_default());
-        state.weight > self.bytes_max / 2 || state.entries.values().any(|entry| entry.finished_ns < overdue)
+        let waiting = || state.entries.values().filter(|entry| !entry.is_stored);
+        waiting().map(|entry| self.bound.weight(entry)).sum::<u64>() > self.bound.limit() / 2
+            || waiting().any(|entry| entry.finished_ns < overdue)
     }
 
     /// Why the latest upload failed; `None` after a success.
     pub fn last_failure(&self) -> Option<String> {
-        self.state.lock().failure.clone()
+        self.state.lock().failures.iter().find_map(Clone::clone)
     }
 
-    pub(super) fn set_failure(&self, cause: Option<&str>) {
-        self.state.lock().failure = cause.map(|cause| api::text::line(cause, FAILURE_BYTES_MAX));
+    pub(super) fn set_failure(&self, queue: Queue, cause: Option<&str>) {
+        self.state.lock().failures[queue as usize] = cause.map(|cause| api::text::line(cause, FAILURE_BYTES_MAX));
     }
 
     pub(super) fn runs_of(&self, pod_uid: &str) -> Vec<StartId> {
@@ -263,7 +269,10 @@ impl LogSpool {
         for name in names(&self.dir).unwrap_or_default() {
             let (dir, _files) = (self.dir.join(name), self.files.lock());
             match entry::description(&dir).and_then(|run| Entry::read(&dir, run).ok()?) {
-                Some(entry) => self.insert(entry),
+                Some(mut entry) => {
+                    entry.is_stored = entry.has_stored_mark();
+                    self.insert(entry);
+                }
                 // It has been uploaded since the listing.
                 None if !dir.exists() => {}
                 None => {
@@ -282,20 +291,47 @@ impl LogSpool {
     pub(super) fn insert(&self, mut entry: Entry) {
         let mut state = self.state.lock();
         if let Some(reason) = state.end_reasons.get(&entry.run.pod_uid) {
-            reason.word().clone_into(&mut entry.run.end_reason);
+            entry.set_end_reason(reason.word());
         }
         state.running.remove(&entry.id());
-        state.weight += entry.weight();
+        state.weight += self.bound.weight(&entry);
+        self.metrics.single_copy.inc_by(entry.is_stored.into());
+        let queue = entry.queue();
         self.metrics.bytes.inc_by(entry.size.bytes.cast_signed());
         if let Some(replaced) = state.entries.insert(entry.id(), entry) {
             self.subtract(&mut state, &replaced);
         }
         self.metrics.runs.set(state.entries.len() as i64);
-        self.added.notify_one();
+        self.wake(queue);
+    }
+
+    fn wake(&self, queue: Option<Queue>) {
+        if let Some(queue) = queue {
+            self.added[queue as usize].notify_one();
+        }
+    }
+
+    /// Changes the entry of which `entry` is a copy. Returns false if that has been removed, or needs another upload.
+    pub(super) fn update(&self, entry: &Entry, change: impl FnOnce(&mut Entry)) -> bool {
+        let mut state = self.state.lock();
+        let Some(current) = state.entries.get_mut(&entry.id()).filter(|current| !has_changed(current, entry)) else {
+            return false;
+        };
+        self.change(current, change);
+        true
+    }
+
+    fn change(&self, entry: &mut Entry, change: impl FnOnce(&mut Entry)) {
+        let queue = entry.queue();
+        self.metrics.single_copy.dec_by(entry.is_stored.into());
+        change(entry);
+        self.metrics.single_copy.inc_by(entry.is_stored.into());
+        self.wake(entry.queue().filter(|new| Some(*new) != queue));
     }
 
     fn subtract(&self, state: &mut State, entry: &Entry) {
-        state.weight -= entry.weight();
+        state.weight -= self.bound.weight(entry);
+        self.metrics.single_copy.dec_by(entry.is_stored.into());
         self.metrics.bytes.dec_by(entry.size.bytes.cast_signed());
         self.metrics.runs.set(state.entries.len() as i64);
     }
@@ -306,11 +342,7 @@ impl LogSpool {
         // Without an exit record the disk may be frozen, and a write or the lock would hold up all further uploads.
         let _files = entry.has_exit_record.then(|| self.files.lock());
         let mut state = self.state.lock();
-        // If the disk has recovered meanwhile, the whole log still needs its upload. So does a run with a new reason.
-        let has_changed = |current: &Entry| {
-            current.has_exit_record != entry.has_exit_record || current.run.end_reason != entry.run.end_reason
-        };
-        if state.entries.get(&id).is_none_or(has_changed) {
+        if state.entries.get(&id).is_none_or(|current| has_changed(current, entry)) {
             return false;
         }
         let removed = state.entries.remove(&id).expect("it was just found");
@@ -333,18 +365,21 @@ impl LogSpool {
         }
     }
 
-    /// Up to `count` entries to upload next: the oldest, but those that have failed more often come later.
-    pub(super) fn next(&self, count: usize) -> Vec<Entry> {
+    /// The next `count` entries of a queue, or else of the stored ones: the oldest, but those with more attempts come later.
+    pub(super) fn next(&self, queue: Option<Queue>, count: usize) -> Vec<Entry> {
         let state = self.state.lock();
-        let mut entries: Vec<&Entry> = state.entries.values().collect();
+        let mut entries: Vec<&Entry> = state.entries.values().filter(|entry| entry.queue() == queue).collect();
         entries.sort_unstable_by_key(|entry| (entry.attempts, entry.finished_ns));
         entries.into_iter().take(count).cloned().collect()
     }
 
-    pub(super) fn note_attempt(&self, id: &StartId) {
-        if let Some(entry) = self.state.lock().entries.get_mut(id) {
-            entry.attempts = entry.attempts.saturating_add(1);
-        }
+    pub(super) fn entries(&self) -> Vec<Entry> {
+        self.state.lock().entries.values().cloned().collect()
+    }
+
+    /// Whether its files are in the spool's directory, and not in its Pod's.
+    pub(super) fn owns(&self, entry: &Entry) -> bool {
+        entry.dir.starts_with(&self.dir)
     }
 
     pub fn holds(&self, id: &StartId) -> bool {
@@ -367,63 +402,22 @@ impl LogSpool {
     }
 
     pub(super) fn may_be_full(&self) -> bool {
-        self.state.lock().weight > self.bytes_max
-    }
-
-    /// Drops entries until those that only the spool has are within its bound. Blocking.
-    pub(super) fn trim(&self) {
-        let orphans: Vec<Entry> = self.in_drop_order().into_iter().filter(|entry| self.frees_space(entry)).collect();
-        let mut excess = orphans.iter().map(Entry::weight).sum::<u64>().saturating_sub(self.bytes_max);
-        let mut dropped = 0;
-        for entry in &orphans {
-            if excess == 0 {
-                break;
-            }
-            excess = excess.saturating_sub(entry.weight());
-            dropped += u64::from(self.remove(entry));
-        }
-        self.count_drops(dropped, &self.metrics.dropped_for_size, "the spool is full; see --log-spool-size");
-    }
-
-    /// Under disk pressure: drops entries of this much, first those that only the spool has. Returns what that has freed. The
-    /// logs of the others can then be reclaimed from their Pods' directories. Blocking.
-    pub fn shed(&self, needed: Size) -> Size {
-        let (orphans, shared): (Vec<_>, Vec<_>) =
-            self.in_drop_order().into_iter().partition(|entry| self.frees_space(entry));
-        let (mut total, mut freed, mut dropped) = (Size::default(), Size::default(), 0);
-        for (position, entry) in orphans.iter().chain(&shared).enumerate() {
-            if total.bytes >= needed.bytes && total.files >= needed.files {
-                break;
-            }
-            dropped += u64::from(self.remove(entry));
-            total = Size { bytes: total.bytes + entry.size.bytes, files: total.files + entry.size.files };
-            if position < orphans.len() {
-                freed = total;
-            }
-        }
-        self.count_drops(dropped, &self.metrics.dropped_for_disk, "the node is short of disk space");
-        freed
-    }
-
-    fn frees_space(&self, entry: &Entry) -> bool {
-        entry.dir.starts_with(&self.dir) && entry.is_orphan()
-    }
-
-    /// The logs of failed runs are the ones that get read, so they go last.
-    fn in_drop_order(&self) -> Vec<Entry> {
-        let mut entries: Vec<Entry> = self.state.lock().entries.values().cloned().collect();
-        entries.sort_unstable_by_key(|entry| (!entry.is_success, entry.finished_ns));
-        entries
+        self.state.lock().weight > self.bound.limit()
     }
 
     pub(super) fn count_error(&self, error: &io::Error) {
         self.count_drops(1, &self.metrics.dropped_for_error, &error.to_string());
     }
 
-    fn count_drops(&self, runs: u64, counter: &Counter, cause: &str) {
+    pub(super) fn count_drops(&self, runs: u64, counter: &Counter, cause: &str) {
         counter.inc_by(runs);
         if runs > 0 && self.state.lock().warnings.allows(Instant::now()) {
             tracing::warn!(total = counter.get(), cause, "dropped container logs that were not archived");
         }
     }
+}
+
+/// If the disk has recovered meanwhile, the whole log still needs its upload. So does a run with a new reason.
+fn has_changed(current: &Entry, earlier: &Entry) -> bool {
+    current.has_exit_record != earlier.has_exit_record || current.run.end_reason != earlier.run.end_reason
 }

@@ -10,7 +10,8 @@ use shim::record::Exit;
 use tempfile::TempDir;
 
 use super::LogSpool;
-use super::entry::{Entry, id_of};
+use super::entry::{Entry, Shape, id_of};
+use super::progress::Queue;
 
 const LOG_BYTES: u64 = 100_000;
 
@@ -22,7 +23,7 @@ impl Node {
     }
 
     fn agent(&self, runs_max: u64) -> Arc<LogSpool> {
-        let spool = LogSpool::new(self.0.path(), runs_max * LOG_BYTES, &mut Registry::default());
+        let spool = LogSpool::new(self.0.path(), Some(runs_max * LOG_BYTES), &mut Registry::default());
         spool.load();
         spool
     }
@@ -60,16 +61,17 @@ impl Node {
 }
 
 fn run(pod: &str) -> LogRun {
-    let [namespace, job_uid, pod_uid, container] = ["n", "j", pod, "c"].map(str::to_owned);
+    let namespace = if pod.starts_with("flood") { "flooding" } else { "n" };
+    let [namespace, job_uid, pod_uid, container] = [namespace, "j", pod, "c"].map(str::to_owned);
     LogRun { namespace, job_uid, pod_uid, container, ..LogRun::default() }
 }
 
 fn entry(spool: &LogSpool, pod: &str) -> Entry {
-    spool.next(10).into_iter().find(|entry| entry.run.pod_uid == pod).unwrap()
+    spool.entries().into_iter().find(|entry| entry.run.pod_uid == pod).unwrap()
 }
 
 fn waiting(spool: &LogSpool) -> Vec<String> {
-    spool.next(10).into_iter().map(|entry| entry.run.pod_uid).collect()
+    spool.next(Some(Queue::Small), 10).into_iter().map(|entry| entry.run.pod_uid).collect()
 }
 
 #[test]
@@ -184,17 +186,19 @@ fn old_or_many_waiting_logs_are_a_backlog() {
     let node = Node::new();
     let spool = node.with_four_runs(8);
     assert!(!spool.has_backlog(at(1)) && spool.has_backlog(at(60)) && !spool.is_done_with("kept"));
-    for entry in spool.next(4) {
+    for entry in spool.entries() {
         spool.remove(&entry);
     }
     assert!(!spool.has_backlog(at(60)) && spool.is_done_with("kept") && !spool.is_done_with("unknown"));
 }
 
 #[test]
-fn only_a_small_spooled_log_is_known_to_fit_into_the_archive() {
+fn the_size_of_a_log_decides_how_it_is_uploaded_and_whether_it_fits() {
     let node = Node::new();
     let spool = node.agent(1000);
-    for (pod, bytes, fits) in [("small", LOG_BYTES, true), ("large", 10 << 20, false)] {
+    let logs =
+        [("small", LOG_BYTES, Shape::Small), ("large", 110 << 20, Shape::Large), ("huge", 1 << 30, Shape::Large)];
+    for (pod, bytes, shape) in logs {
         let id = id_of(&run(pod));
         fs::create_dir_all(node.dir(pod)).unwrap();
         fs::File::create(node.dir(pod).join("output.0")).unwrap().set_len(bytes).unwrap();
@@ -205,6 +209,63 @@ fn only_a_small_spooled_log_is_known_to_fit_into_the_archive() {
         let next = node.agent(1000);
         next.collect(&id);
         assert!(next.holds(&id));
-        assert_eq!(next.surely_fits_archive(&id), fits, "{pod}");
+        assert_eq!((entry(&next, pod).shape, next.surely_fits_archive(&id)), (shape, pod != "huge"), "{pod}");
     }
+}
+
+#[test]
+fn compressed_files_are_spooled_too() {
+    let node = Node::new();
+    let spool = node.agent(10);
+    node.start(&spool, "p");
+    fs::rename(node.dir("p").join("output.0"), node.dir("p").join("output.0.zst")).unwrap();
+    fs::write(node.dir("p").join("output.1"), "").unwrap();
+    node.end("p", 0, 1);
+    node.delete(&spool, "p");
+    let kept = entry(&spool, "p");
+    assert_eq!((shim::output::numbers(&kept.dir).unwrap(), kept.size.bytes), (vec![0, 1], LOG_BYTES));
+}
+
+#[test]
+fn a_log_with_one_copy_stays_but_is_no_backlog_and_is_dropped_first() {
+    let late = chrono::DateTime::from_timestamp(60, 0).unwrap();
+    let node = Node::new();
+    let first = node.with_four_runs(2);
+    first.entries().iter().for_each(|entry| first.note_stored(entry));
+    let spool = node.agent(2);
+    assert!(waiting(&spool).is_empty() && !spool.has_backlog(late));
+    assert_eq!((spool.pending("n", "j", 10).runs.len(), spool.metrics.single_copy.get()), (4, 4));
+
+    spool.note_lost(&entry(&spool, "old"));
+    spool.note_lost(&entry(&spool, "new"));
+    assert_eq!(waiting(&node.agent(2)), ["old", "new"]);
+    spool.trim();
+    assert!(!spool.holds(&id_of(&run("failed"))) && spool.has_backlog(late));
+    assert_eq!((waiting(&spool).len(), spool.metrics.dropped_for_size.get()), (2, 0));
+
+    spool.set_end_reason("kept", EndReason::Continued);
+    assert_eq!((waiting(&spool).len(), spool.metrics.single_copy.get()), (3, 0));
+}
+
+#[test]
+fn the_namespace_with_the_most_loses_its_logs_and_by_default_only_for_the_disk() {
+    let node = Node::new();
+    let spool = LogSpool::new(node.0.path(), None, &mut Registry::default());
+    for (finished_ns, (pod, code)) in (0..).zip([("quiet", 0), ("flood1", 1), ("flood2", 1), ("flood3", 1)]) {
+        node.start(&spool, pod);
+        fs::File::create(node.dir(pod).join("output.0")).unwrap().set_len(1 << 30).unwrap();
+        node.end(pod, code, finished_ns);
+        node.delete(&spool, pod);
+    }
+    let kept = |spool: &LogSpool| -> Vec<String> {
+        spool.next(Some(Queue::Large), 10).into_iter().map(|entry| entry.run.pod_uid).collect()
+    };
+    spool.trim();
+    assert_eq!(kept(&spool).len(), 4);
+    spool.shed(Size { bytes: 1, files: 0 });
+    assert_eq!(kept(&spool), ["quiet", "flood2", "flood3"]);
+    let bounded = LogSpool::new(node.0.path(), Some(2 << 30), &mut Registry::default());
+    bounded.load();
+    bounded.trim();
+    assert_eq!(kept(&bounded), ["quiet", "flood3"]);
 }

@@ -1,6 +1,5 @@
-//! Uploads the spool's entries in batches, one request at a time.
+//! Uploads the spool's entries, and asks whether those that only one server has taken have got their second copy.
 
-use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -8,22 +7,24 @@ use client::Client;
 use container_log::packed::{self, UPLOAD_RUNS_MAX};
 use pacing::Backoff;
 use prost::Message;
-use proto::raftsman_v1::{LogUpload, PackedLog};
+use proto::raftsman_v1::{LogCopyCheck, LogUpload, LogUploadResult, UploadLogsRequest};
 use tokio::sync::Mutex;
 
-use super::entry::Entry;
+use super::entry::{Entry, Shape};
+use super::progress::Queue;
 use super::spool::LogSpool;
 
-/// A batch ends with the log that reaches this size.
-const BATCH_BYTES: usize = 1 << 20;
+/// A batch ends with the log or the part that reaches this size.
+pub(super) const BATCH_BYTES: usize = 1 << 20;
 /// After a batch that emptied the spool, so that a busy node sends a few large requests and not one per container.
 const PAUSE: Duration = Duration::from_millis(250);
 const RETRY: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(15));
 const TRIM_EVERY: Duration = Duration::from_secs(1);
 /// How long a stop of the agent, or the reclaiming of disk space, waits for uploads.
 const FLUSH_WITHIN: Duration = Duration::from_secs(3);
-/// A log that cannot be read is tried this often, because the node may only be out of file descriptors.
-const READ_ATTEMPTS: u32 = 5;
+const CHECK_EVERY: Duration = Duration::from_secs(3);
+/// The logs that are checked while none gets its copy, which may last for days.
+const SAMPLE_RUNS: usize = 16;
 
 /// The outcome of one batch.
 #[derive(PartialEq)]
@@ -36,35 +37,47 @@ enum Sent {
 }
 
 pub struct Uploader {
-    client: Client,
+    pub(super) client: Client,
     pub spool: Arc<LogSpool>,
-    sending: Mutex<()>,
+    /// For each queue.
+    sending: [Mutex<()>; 2],
 }
 
 impl Uploader {
     pub fn new(client: Client, spool: Arc<LogSpool>) -> Uploader {
-        Uploader { client, spool, sending: Mutex::new(()) }
+        Uploader { client, spool, sending: Default::default() }
     }
 
     /// Never ends.
     pub async fn run(&self) {
-        tokio::join!(self.keep_uploading(), self.keep_trimming());
+        tokio::join!(
+            self.keep_uploading(Queue::Small),
+            self.keep_uploading(Queue::Large),
+            self.keep_checking(),
+            self.keep_trimming()
+        );
     }
 
     /// Uploads what is waiting, but gives up after a few seconds or at the first failure.
     pub async fn flush(&self) {
-        let drain = async { while self.send_batch().await == Sent::More {} };
+        let drain = async {
+            // In this order, because a log can turn out to be large.
+            for queue in [Queue::Small, Queue::Large] {
+                while self.send(queue).await == Sent::More {}
+            }
+        };
         // What is left stays in the spool.
         let _ = tokio::time::timeout(FLUSH_WITHIN, drain).await;
     }
 
-    async fn keep_uploading(&self) {
+    async fn keep_uploading(&self, queue: Queue) {
+        let mut backoff = RETRY;
         // An outage is logged once, and only if it lasts.
-        let (mut backoff, mut is_logged) = (RETRY, false);
+        let mut is_logged = false;
         loop {
-            match self.send_batch().await {
+            match self.send(queue).await {
                 Sent::Failed(cause) => {
-                    self.spool.set_failure(Some(&cause));
+                    self.spool.set_failure(queue, Some(&cause));
                     if backoff.is_at_max() && !std::mem::replace(&mut is_logged, true) {
                         tracing::warn!(cause, "cannot upload container logs to the archive; keeping them and retrying");
                     }
@@ -72,12 +85,12 @@ impl Uploader {
                 }
                 sent => {
                     backoff.reset();
-                    self.spool.set_failure(None);
+                    self.spool.set_failure(queue, None);
                     if std::mem::take(&mut is_logged) {
                         tracing::info!("container logs no longer wait for the archive");
                     }
                     if sent == Sent::All {
-                        tokio::join!(self.spool.added.notified(), tokio::time::sleep(PAUSE));
+                        tokio::join!(self.spool.added[queue as usize].notified(), tokio::time::sleep(PAUSE));
                     }
                 }
             }
@@ -94,87 +107,162 @@ impl Uploader {
         }
     }
 
+    async fn keep_checking(&self) {
+        loop {
+            tokio::time::sleep(CHECK_EVERY).await;
+            let mut count = SAMPLE_RUNS;
+            while Box::pin(self.check_copies(count)).await {
+                count = UPLOAD_RUNS_MAX;
+            }
+        }
+    }
+
+    /// Returns whether any of the next stored entries needs no further check.
+    async fn check_copies(&self, count: usize) -> bool {
+        let entries = self.spool.next(None, count);
+        if entries.is_empty() {
+            return false;
+        }
+        let check =
+            |entry: &Entry| LogCopyCheck { run: Some(entry.run.clone()), has_parts: entry.shape != Shape::Small };
+        let request = UploadLogsRequest { uploads: Vec::new(), checks: entries.iter().map(check).collect() };
+        for server in self.client.current_server_first() {
+            let Ok(results) = self.client.upload_logs_to(&server, &request).await else { continue };
+            let has_progress = results.iter().any(|result| !result.needs_copy);
+            let apply = move |spool: &LogSpool| {
+                for (entry, result) in entries.iter().zip(results) {
+                    match result {
+                        LogUploadResult { needs_copy: true, .. } => spool.note_attempt(entry),
+                        LogUploadResult { retry: true, .. } => spool.note_lost(entry),
+                        _ => _ = spool.remove(entry),
+                    }
+                }
+            };
+            self.spool.unblock(apply).await;
+            return has_progress;
+        }
+        // So that runs under the node's earlier name do not block the others.
+        entries.iter().for_each(|entry| self.spool.note_attempt(entry));
+        false
+    }
+
+    async fn send(&self, queue: Queue) -> Sent {
+        let _sending = self.sending[queue as usize].lock().await;
+        match queue {
+            Queue::Small => Box::pin(self.send_batch()).await,
+            Queue::Large => Box::pin(self.send_large()).await,
+        }
+    }
+
     async fn send_batch(&self) -> Sent {
-        let _sending = self.sending.lock().await;
-        let entries = self.spool.next(UPLOAD_RUNS_MAX);
+        let entries = self.spool.next(Some(Queue::Small), UPLOAD_RUNS_MAX);
         let waiting = entries.len();
         if waiting == 0 {
             return Sent::All;
         }
-        let (packed, uploads) = self.spool.unblock(move |spool| pack_batch(spool, entries)).await;
-        if packed.is_empty() {
-            return Sent::Failed("the logs cannot be read".to_owned());
+        let Batch { entries, uploads, large } = self.spool.unblock(move |spool| pack_batch(spool, entries)).await;
+        if entries.is_empty() {
+            return if large > 0 { Sent::More } else { Sent::Failed("the logs cannot be read".to_owned()) };
         }
-        let is_all = packed.len() == waiting && waiting < UPLOAD_RUNS_MAX;
-        let (results, mut sent) = match self.client.upload_logs(uploads).await {
-            Ok(results) => (results, Sent::Failed("the server sent no result".to_owned())),
-            Err(error) => (Vec::new(), Sent::Failed(error.to_string())),
+        let is_all = entries.len() + large == waiting && waiting < UPLOAD_RUNS_MAX;
+        let results = match self.client.upload_logs(uploads).await {
+            Ok(results) => results,
+            Err(error) => vec![refusal(error.to_string()); entries.len()],
         };
-        let count = packed.len();
-        let metrics = &self.spool.metrics;
-        let mut acknowledged = Vec::new();
-        let mut results = results.into_iter();
-        for entry in packed {
-            match results.next() {
-                Some(result) if !result.retry => {
-                    if result.message.is_empty() {
-                        metrics.stored.inc();
-                    } else {
-                        metrics.discarded.inc();
-                        tracing::debug!(pod = entry.run.pod_uid, cause = result.message, "the server discarded a log");
-                    }
-                    acknowledged.push(entry);
-                }
-                result => {
-                    metrics.failed.inc();
-                    self.spool.note_attempt(&entry.id());
-                    sent = result.map_or(sent, |result| Sent::Failed(result.message));
-                }
+        match self.settle(entries, results).await {
+            Sent::All if !is_all => Sent::More,
+            sent => sent,
+        }
+    }
+
+    async fn send_large(&self) -> Sent {
+        let Some(entry) = self.spool.next(Some(Queue::Large), 1).pop() else { return Sent::All };
+        match self.upload_large(&entry).await {
+            Ok(result) => match self.settle(vec![entry], vec![result]).await {
+                Sent::All => Sent::More,
+                sent => sent,
+            },
+            Err(error) => {
+                let cause = format!("a log cannot be read: {error}");
+                self.spool.unblock(move |spool| spool.note_unreadable(&entry, &error)).await;
+                Sent::Failed(cause)
             }
         }
-        if !acknowledged.is_empty() {
-            sent = if is_all && acknowledged.len() == count { Sent::All } else { Sent::More };
-            self.spool.unblock(move |spool| acknowledged.iter().for_each(|entry| _ = spool.remove(entry))).await;
+    }
+
+    /// Applies one result to each entry. [`Sent::All`]: all of these were acknowledged.
+    async fn settle(&self, entries: Vec<Entry>, results: Vec<LogUploadResult>) -> Sent {
+        let metrics = &self.spool.metrics;
+        let mut acknowledged = Vec::new();
+        let mut failure = None;
+        for (entry, result) in entries.into_iter().zip(results) {
+            if result.retry {
+                metrics.failed.inc();
+                self.spool.note_attempt(&entry);
+                failure = Some(result.message);
+                continue;
+            }
+            if result.message.is_empty() {
+                metrics.stored.inc();
+            } else {
+                metrics.discarded.inc();
+                tracing::debug!(pod = entry.run.pod_uid, cause = result.message, "the server discarded a log");
+            }
+            acknowledged.push((entry, result.needs_copy));
         }
+        let sent = match failure {
+            Some(cause) if acknowledged.is_empty() => return Sent::Failed(cause),
+            Some(_) => Sent::More,
+            None => Sent::All,
+        };
+        let apply = move |spool: &LogSpool| {
+            for (entry, needs_copy) in acknowledged {
+                if needs_copy {
+                    spool.note_stored(&entry);
+                } else {
+                    spool.remove(&entry);
+                }
+            }
+        };
+        self.spool.unblock(apply).await;
         sent
     }
 }
 
+/// The result of an upload that has to be repeated.
+pub(super) fn refusal(cause: String) -> LogUploadResult {
+    LogUploadResult { retry: true, message: cause, ..LogUploadResult::default() }
+}
+
+#[derive(Default)]
+struct Batch {
+    entries: Vec<Entry>,
+    uploads: Vec<LogUpload>,
+    /// The entries that have moved to the other queue.
+    large: usize,
+}
+
 /// Blocking.
-fn pack_batch(spool: &LogSpool, entries: Vec<Entry>) -> (Vec<Entry>, Vec<LogUpload>) {
-    let mut packed = Vec::new();
-    let mut uploads = Vec::new();
+fn pack_batch(spool: &LogSpool, entries: Vec<Entry>) -> Batch {
+    let mut batch = Batch::default();
     let mut bytes = 0;
     for entry in entries {
-        match pack(&entry) {
-            Ok(log) => {
-                let upload = LogUpload { run: Some(entry.run.clone()), log: Some(log) };
+        match entry.pack(packed::pack) {
+            Ok(Some(log)) => {
+                let upload = LogUpload { run: Some(entry.run.clone()), log: Some(log), is_part: false };
                 bytes += upload.encoded_len();
-                packed.push(entry);
-                uploads.push(upload);
+                batch.entries.push(entry);
+                batch.uploads.push(upload);
             }
-            Err(error) if error.kind() != io::ErrorKind::NotFound && entry.attempts < READ_ATTEMPTS => {
-                spool.note_attempt(&entry.id());
+            Ok(None) => {
+                spool.update(&entry, |current| current.shape = Shape::NeedsParts);
+                batch.large += 1;
             }
-            Err(error) => {
-                if spool.remove(&entry) {
-                    spool.count_error(&error);
-                }
-            }
+            Err(error) => spool.note_unreadable(&entry, &error),
         }
         if bytes >= BATCH_BYTES {
             break;
         }
     }
-    (packed, uploads)
-}
-
-fn pack(entry: &Entry) -> io::Result<PackedLog> {
-    let files = shim::output::numbers(&entry.dir)?;
-    let mut log = packed::pack(&entry.dir)?;
-    log.crashed |= !entry.has_exit_record;
-    // Afterward, so that a log which was deleted meanwhile is not archived as an empty one.
-    let is_present = !entry.has_exit_record || entry.dir.join("exit").exists();
-    let is_whole = !files.is_empty() && shim::output::numbers(&entry.dir)? == files && is_present;
-    is_whole.then_some(log).ok_or_else(|| io::Error::new(io::ErrorKind::NotFound, "the log has been deleted"))
+    batch
 }

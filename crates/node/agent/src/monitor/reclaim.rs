@@ -220,7 +220,7 @@ mod tests {
         run(&pods, "bare/c/0", Some(1));
         run(&pods, "archived/c/0", Some(2));
         fs::write(pods.join("archived/c/0").join(LOG_RUN_DONE), "").unwrap();
-        let spool = LogSpool::new(data.path(), 1 << 20, &mut Default::default());
+        let spool = LogSpool::new(data.path(), Some(1 << 20), &mut Default::default());
         let everything = Size { bytes: u64::MAX, files: 0 };
         free_archived(&pods, &spool, everything, |_| false);
         assert_eq!(names(&pods).unwrap(), ["bare"]);

@@ -30,7 +30,7 @@ impl Worker {
         }
     }
 
-    /// Adds a condition to the final status if deleting the Pod would lose the beginning of a log.
+    /// Adds a condition to the final status if deleting the Pod could lose a part of a log.
     pub(super) async fn flag_large_logs(&mut self) {
         if self.shared.containers.runtime.is_simulated() || self.gone || api::log_run::exceeds_archive(&self.pod) {
             return;
@@ -43,7 +43,7 @@ impl Worker {
             let condition = PodCondition {
                 r#type: api::log_run::EXCEEDS_ARCHIVE.to_owned(),
                 status: "True".to_owned(),
-                message: "the log archive keeps only the end of a container's log".to_owned(),
+                message: "a container's log may exceed the size limit of the log archive".to_owned(),
                 ..PodCondition::default()
             };
             let is_transient = |error: client::Error| error.is_servers_fault() || error.is_conflict();
