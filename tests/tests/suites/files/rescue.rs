@@ -55,6 +55,11 @@ fn a_success_with_an_empty_collected_path_keeps_what_it_has_written() {
     let idle = user.run(&format!("job run --name idle {flags} -- touch logs/a"));
     assert!(idle.stderr.contains("has no files") && !idle.stderr.contains("--rescue"), "{idle}");
     assert_has(&user.run("job download idle --rescue").fails(1), &["no directory to rescue"]);
+
+    user.run("job run --name forgot --upload code -- echo weights > model.pt").ok();
+    assert_has(&user.run("job download forgot").fails(1), &["collects no files", "--rescue"]);
+    until_ok(|| user.run("job download forgot --rescue"));
+    assert_eq!(user.read("forgot/rescue/model.pt"), "weights\n");
 }
 
 #[test]

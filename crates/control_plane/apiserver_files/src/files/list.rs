@@ -233,7 +233,9 @@ impl Files {
 fn describe(job: &Job, of_checkpoints: bool) -> Result<ListResultsResponse, StatusError> {
     let found = match (of_checkpoints, checkpoint::id(job)) {
         (true, id) => id.ok_or("stores no checkpoints; run it with --checkpoint DIR"),
-        (false, None) => files::results_id(job).ok_or("collects no files; run it with --collect PATH"),
+        (false, None) => files::results_id(job).ok_or(
+            "collects no files; run it with --collect PATH, or get what it has written from its nodes with --rescue",
+        ),
         (false, Some(_)) => {
             files::results_id(job).ok_or("collects no files; download its checkpoint with --checkpoint")
         }

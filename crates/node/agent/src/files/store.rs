@@ -85,7 +85,7 @@ struct Link {
     omission: Option<String>,
 }
 
-/// Durably keeps the directory of a Pod that has succeeded, if its program has left work beside its results. Returns whether it has.
+/// Durably keeps the directory of a Pod, if its program has left work beside its results. Returns whether it has.
 async fn keep_uncollected(pod_directory: &Path, has_gaps: bool) -> io::Result<bool> {
     let path = pod_directory.to_owned();
     unblock(move || {
@@ -98,6 +98,15 @@ async fn keep_uncollected(pod_directory: &Path, has_gaps: bool) -> io::Result<bo
 }
 
 impl Files {
+    /// Keeps the directory of a Pod that collects nothing, if its program has written to it.
+    pub async fn keep_written(&self, pod: &Pod) {
+        if Collection::of(pod).is_some_and(|collection| collection.paths.is_empty())
+            && let Err(error) = keep_uncollected(&self.pods.join(uid(pod)), true).await
+        {
+            tracing::warn!(pod = uid(pod), %error, "cannot keep the directory of a Pod");
+        }
+    }
+
     /// Packs and seals the results of a Pod whose containers have succeeded, and returns warnings. Cancel-safe and repeatable.
     pub async fn store(&self, pod: &Pod, status: &Status) -> Result<String, Error> {
         let (collection, directory) = (collection(pod)?, self.pods.join(uid(pod)));

@@ -1,4 +1,4 @@
-//! Decides whether a task that has succeeded has left work outside its collected paths, as after a typo in one. Blocking.
+//! Decides whether a task has left work outside its collected paths, as after a typo in one, or without any. Blocking.
 //!
 //! Only what its program has written counts, so a directory that has nothing but the uploads costs no rescue.
 

@@ -85,9 +85,13 @@ impl Worker {
             let _ = running.0.await;
         }
         self.shared.containers.sandboxes.files.node_caches.unpin(&self.name.uid);
-        if !status::have_containers_succeeded(&self.pod, &self.lives)
-            && api::checkpoint::of_pod(spec(&self.pod)).is_none()
-        {
+        let has_succeeded = status::have_containers_succeeded(&self.pod, &self.lives);
+        let has_checkpoint = api::checkpoint::of_pod(spec(&self.pod)).is_some();
+        // After any other end, the checkpoint is stored.
+        if (has_succeeded || !has_checkpoint) && !self.is_evicted() {
+            Box::pin(self.shared.containers.sandboxes.files.keep_written(&self.pod)).await;
+        }
+        if !has_succeeded && !has_checkpoint {
             if let Some(path) = self.mistyped_path() {
                 self.shared.containers.sandboxes.files.keep(&self.name.uid);
                 let message = format!(
@@ -100,12 +104,16 @@ impl Worker {
         }
     }
 
-    /// A path that is still empty after a long run, so the program may have written elsewhere. An evicted Pod must free its space.
+    /// Such a Pod must free its space.
+    fn is_evicted(&self) -> bool {
+        self.pod.status.as_ref().is_some_and(|status| status.reason == EVICTED)
+    }
+
+    /// A path that is still empty after a long run, so the program may have written elsewhere.
     pub(super) fn mistyped_path(&self) -> Option<String> {
         let is_long =
             self.lives.iter().filter_map(Life::exit).any(|exit| exit.finished_at - exit.started_at >= LONG_RUN);
-        let is_evicted = self.pod.status.as_ref().is_some_and(|status| status.reason == EVICTED);
-        (is_long && !is_evicted).then(|| self.shared.containers.sandboxes.files.unwritten_path(&self.pod))?
+        (is_long && !self.is_evicted()).then(|| self.shared.containers.sandboxes.files.unwritten_path(&self.pod))?
     }
 
     /// Stores what must be durable before the Pod's end is reported.
