@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::gangs::{Unmatched, attempt_of};
 use super::kept::{is_unfinished, kept, position};
+use super::outdated;
 use super::uses::{Need, Uses};
 
 const MINUTE: i64 = 60_000;
@@ -184,10 +185,11 @@ pub(super) fn expendable<'a>(
         let mut falls_back = false;
         for task in tasks(group) {
             let kept = kept(task, &unmatched);
-            let start = unmatched.ahead(&kept) + kept.first().map_or(0, |latest| rewound(latest, &unmatched, uses));
+            let is_rank = task.iter().any(|record| attempt_of(record).is_some());
+            let skipped = outdated::ahead(&kept, &unmatched, if is_rank { group } else { task }, |_| true);
+            let start = skipped + kept.first().map_or(0, |latest| rewound(latest, &unmatched, uses));
             // The failures of a gang are counted on rank 0, which comes first.
-            falls_back =
-                is_falling_back(&kept, start) || (falls_back && task.iter().any(|it| attempt_of(it).is_some()));
+            falls_back = is_falling_back(&kept, start) || (falls_back && is_rank);
             let rank_of = |record| match rank(record, &kept, start, falls_back, uses, now) {
                 Some(Rank::Surplus) => Some(Rank::Surplus),
                 _ if gives_way(record, task, &kept, is_input, uses) => Some(Rank::Released),
