@@ -38,6 +38,8 @@ pub struct Info {
     pub members: Vec<String>,
     /// Bytes of the database.
     pub bytes: u64,
+    /// The format of the data, which rises with the cluster version.
+    pub format: u32,
 }
 
 /// Why a backup can't be made, read or restored: which file or directory, what is wrong with it, and what to do.
@@ -109,6 +111,23 @@ pub struct Restored {
 pub fn verify(path: &Path) -> Result<Info, BackupError> {
     let read = archive::read(path, |_, _, _| Ok(()));
     read.map(|manifest| info(&manifest)).map_err(|error| BackupError::snapshot(path, error))
+}
+
+/// Shows `visit` the keys and values of the backup `from` that have one of the `prefixes`, in the order of the keys.
+///
+/// The backup is unpacked into the directory `work`, which is removed before and afterwards.
+pub fn read(
+    from: &Path,
+    work: &Path,
+    prefixes: &[String],
+    visit: &mut dyn FnMut(&[u8], &[u8]),
+) -> Result<(), BackupError> {
+    let format = verify(from)?.format;
+    let work = Scratch(work.to_owned());
+    let read = restore::clear(&work.0)
+        .and_then(|()| marker::make_private(&work.0))
+        .and_then(|()| restore::read((from, format), &work.0, prefixes, visit));
+    read.map_err(|error| BackupError(format!("cannot unpack the snapshot into {}: {error}", work.0.display())))
 }
 
 /// The revision in the header of a backup. The rest is neither read nor verified.
@@ -193,6 +212,11 @@ pub struct Staged {
 }
 
 impl Staged {
+    /// The backup.
+    pub fn info(&self) -> &Info {
+        &self.restored.info
+    }
+
     /// Moves the store into its place.
     pub fn commit(self) -> Result<Restored, BackupError> {
         let moved = fs::rename(&self.fresh.0, &self.dir).and_then(|()| sync_dir(parent(&self.dir)));
@@ -259,6 +283,7 @@ fn info(manifest: &proto::raftsman_store_v1::SnapshotManifest) -> Info {
         applied_index: manifest.applied.as_ref().map_or(0, |id| id.index),
         members,
         bytes: manifest.files.iter().map(|file| file.size).sum(),
+        format: manifest.format,
     }
 }
 

@@ -25,6 +25,8 @@ pub(super) const FAILURE_LOG_INTERVAL: Duration = Duration::from_secs(10);
 const INODES_MIN: u64 = 1000;
 /// Tells directories apart, also one that was emptied from its earlier self.
 const ID_FILE: &str = "archive-id";
+/// Its UID identifies the cluster, because it cannot be deleted.
+pub(crate) const IDENTIFYING_NAMESPACE: &str = "kube-system";
 
 /// The messages are for operators: they name paths and S3 errors.
 #[derive(Debug, thiserror::Error)]
@@ -85,8 +87,7 @@ impl Space {
 
 /// The prefix of this cluster's objects, so that clusters which share a bucket never delete each other's.
 pub fn cluster_prefix(handles: &Handles) -> Result<Key, StatusError> {
-    // That namespace cannot be deleted.
-    let uid = handles.namespace_uid("kube-system");
+    let uid = handles.namespace_uid(IDENTIFYING_NAMESPACE);
     uid.map(Key::from).ok_or_else(|| status::service_unavailable("the cluster is still starting"))
 }
 

@@ -72,11 +72,6 @@ impl Copies {
         }
     }
 
-    /// The number of bundles that are sealed and not lost.
-    pub fn bundles(&self) -> u64 {
-        self.usages.copies.values().sum()
-    }
-
     /// A removed member is advertised for a few seconds more.
     fn holders(&self, members: &[String]) -> Vec<&Holder> {
         let is_current = |holder: &&Holder| !holder.member || members.contains(&holder.name);

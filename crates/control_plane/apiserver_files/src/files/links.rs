@@ -23,11 +23,19 @@ const LINKS_CACHED: usize = 16;
 /// By object name, the directory that has it.
 pub(super) type Links = BTreeMap<String, String>;
 
+pub(super) fn encode(links: &Links) -> Vec<u8> {
+    let text: String = links.iter().flat_map(|(name, owner)| [name.as_str(), " ", owner.as_str(), "\n"]).collect();
+    text.into_bytes()
+}
+
+pub(super) fn decode(data: &[u8]) -> Links {
+    let lines = str::from_utf8(data).unwrap_or_default().lines().filter_map(|line| line.split_once(' '));
+    lines.map(|(name, owner)| (name.to_owned(), owner.to_owned())).collect()
+}
+
 impl Objects {
     pub async fn put_links(&self, directory: &str, links: &Links) -> Result<(), StatusError> {
-        let lines = links.iter().flat_map(|(name, owner)| [name.as_str(), " ", owner.as_str(), "\n"]);
-        let text = String::from_iter(lines);
-        self.put(directory, LINKS, text.into_bytes()).await
+        self.put(directory, LINKS, encode(links)).await
     }
 
     /// A directory has any only if its content was copied from a bucket.
@@ -36,8 +44,7 @@ impl Objects {
             return Ok(cached.clone());
         }
         let data = self.get_own(directory, LINKS).await?.unwrap_or_default();
-        let lines = str::from_utf8(&data).unwrap_or_default().lines().filter_map(|line| line.split_once(' '));
-        let links = Arc::new(Links::from_iter(lines.map(|(name, owner)| (name.to_owned(), owner.to_owned()))));
+        let links = Arc::new(decode(&data));
         let mut cache = self.links.lock();
         if cache.len() >= LINKS_CACHED {
             cache.clear();

@@ -28,7 +28,7 @@ use crate::blobs::{Backend, Config, Space};
 
 pub(super) const INDEX: &str = "index";
 /// More than the largest chunk or index.
-const OBJECT_BYTES_MAX: u64 = 3 << 20;
+pub(super) const OBJECT_BYTES_MAX: u64 = 3 << 20;
 /// Each write is synced, so an fsync of Raft on the same disk waits for at most this many chunks.
 const DISK_WRITES: usize = 2;
 const BUCKET_WRITES: usize = 32;
@@ -45,6 +45,11 @@ pub(super) struct Objects {
     pub recorded: Mutex<BTreeSet<String>>,
     /// Recently used links, by directory.
     pub links: Mutex<BTreeMap<String, Arc<Links>>>,
+}
+
+/// The directory of a cluster's bundles.
+pub(super) fn root_name(cluster: &str) -> String {
+    format!("files-{cluster}")
 }
 
 /// The data of an object with its checksum.
@@ -94,7 +99,7 @@ impl Objects {
     }
 
     fn root(&self) -> Result<Key, StatusError> {
-        Ok(Key::from(format!("files-{}", cluster_prefix(&self.handles)?)))
+        Ok(Key::from(root_name(cluster_prefix(&self.handles)?.as_ref())))
     }
 
     fn directory(&self, directory: &str) -> Result<Key, StatusError> {

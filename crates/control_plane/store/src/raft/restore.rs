@@ -35,17 +35,7 @@ pub fn restore(
     revision: i64,
     rewrite: Rewrite<'_>,
 ) -> io::Result<pb::Progress> {
-    let state = StateDir::open(&dir.join("state"))?;
-    if format == FIRST_FORMAT {
-        let old = dir.join("unconverted");
-        fs::create_dir(&old)?;
-        unpack(from, &old)?;
-        format1::convert_state(&old, state.root()).map_err(refused)?;
-        clear(&old)?;
-    } else {
-        unpack(from, &state.current()?)?;
-    }
-    let disk = Arc::new(RocksDisk::adopt(state).map_err(refused)?);
+    let disk = open((from, format), dir)?;
     renew(&disk, member, revision)?;
     // As a start does: a backup that was damaged before it was made must not be restored either.
     let stored = disk.stored().map_err(io::Error::other)?;
@@ -58,6 +48,46 @@ pub fn restore(
     log::found(&dir.join("log"), Vote::new(BEGIN.0, member.ids.0), id).map_err(refused)?;
     sync_dir(dir)?;
     Ok(*machine.progress())
+}
+
+/// Shows `visit` the keys of the backup `from` that have one of the `prefixes`. The empty directory `dir` gets its state.
+pub fn read(
+    (from, format): (&Path, u32),
+    dir: &Path,
+    prefixes: &[String],
+    visit: &mut dyn FnMut(&[u8], &[u8]),
+) -> io::Result<()> {
+    let disk = open((from, format), dir)?;
+    let stored = disk.stored().map_err(io::Error::other)?;
+    let machine = Machine::open(disk.clone(), stored).map_err(io::Error::other)?;
+    let view = View::new(machine.shared().clone(), disk);
+    let mut records = Vec::new();
+    view.shared().index.read().visit(KeyRange::new(&[0], &[0]), machine.progress().revision, |key, version| {
+        if prefixes.iter().any(|prefix| key.starts_with(prefix.as_bytes())) {
+            records.push(version.at);
+        }
+        true
+    });
+    for at in records {
+        let kv = view.value(at).map_err(io::Error::other)?.ok_or_else(|| io::Error::other("a record is missing"))?;
+        visit(&kv.key, &kv.value);
+    }
+    Ok(())
+}
+
+/// Unpacks the state of a backup into `dir`.
+fn open((from, format): (&Path, u32), dir: &Path) -> io::Result<Arc<RocksDisk>> {
+    let state = StateDir::open(&dir.join("state"))?;
+    if format == FIRST_FORMAT {
+        let old = dir.join("unconverted");
+        fs::create_dir(&old)?;
+        unpack(from, &old)?;
+        format1::convert_state(&old, state.root()).map_err(refused)?;
+        clear(&old)?;
+    } else {
+        unpack(from, &state.current()?)?;
+    }
+    Ok(Arc::new(RocksDisk::adopt(state).map_err(refused)?))
 }
 
 /// Shows `rewrite` every key, and applies its edits as ordinary writes.
