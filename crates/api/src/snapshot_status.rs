@@ -11,6 +11,9 @@ pub const VERSION: u32 = 1;
 const GRACE: TimeDelta = TimeDelta::minutes(30);
 const REPLACEMENT: &str = "a server with that --snapshot-destination takes another, once per scheduled time; \
                            if none does, run `raftsman snapshot save`";
+/// What to do about an incomplete backup.
+const COMPLETION: &str = "the server keeps trying; remove the cause, or if the files are lost, upload them again or delete \
+                          what needs them";
 
 /// A snapshot that was written and verified.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -26,6 +29,20 @@ pub struct Taken {
     pub revision: i64,
     /// Whether it is on a disk of `server`, and so would be lost with it.
     pub local: bool,
+    #[serde(default)]
+    pub files: FileState,
+}
+
+/// Whether the uploads and results that belong to a snapshot have been copied with it.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum FileState {
+    /// A release that copies no files has taken it. Its server copies them after its upgrade.
+    #[default]
+    Unknown,
+    Complete,
+    /// What is missing, and why.
+    Incomplete(String),
 }
 
 impl Taken {
@@ -124,6 +141,9 @@ pub(crate) fn assess(values: &[impl AsRef<[u8]>], members: &[String], now: DateT
         if let Some(Failed { time, server, error }) = &record.failure {
             failures.push(format!("the scheduled snapshot on {server} failed at {}: {error}", timestamp(*time)));
         }
+        if let Some(Taken { location, server, files: FileState::Incomplete(problem), .. }) = &record.last {
+            failures.push(format!("the backup {location} from {server} is incomplete: {problem}; {COMPLETION}"));
+        }
         if let Some(taken) = record.last.as_ref().filter(|taken| crate::clock::is_future(taken.time, now)) {
             failures.push(format!(
                 "the snapshot {} is dated in the future, so its age is unknown; check the clock of {}",
@@ -165,7 +185,8 @@ mod tests {
     /// An hourly destination that was last written at this hour.
     fn record(at: i64, local: bool) -> Record {
         let (time, location, server) = (hour(at), "file".to_owned(), "a".to_owned());
-        let taken = Taken { scheduled: time, time, location, server, bytes: 1, revision: 1, local };
+        let files = FileState::Complete;
+        let taken = Taken { scheduled: time, time, location, server, bytes: 1, revision: 1, local, files };
         Record {
             version: VERSION,
             destination: "there".into(),
@@ -210,6 +231,15 @@ mod tests {
         let failing = Record { failure, next: hour(10), ..record(1, false) };
         let warnings = summary(&[failing, record(9, true)], 9).warnings;
         assert_eq!(warnings, ["the scheduled snapshot on b failed at 1970-01-01T09:00:00Z: no route"]);
+    }
+
+    #[test]
+    fn an_incomplete_backup_is_the_last_one_and_is_reported() {
+        let mut incomplete = record(1, false);
+        incomplete.last.as_mut().unwrap().files = FileState::Incomplete("no room".into());
+        let summary = summary(&[incomplete.clone()], 1);
+        assert_eq!(summary.last, incomplete.last);
+        assert!(summary.warnings[0].starts_with("the backup file from a is incomplete: no room;"), "{summary:?}");
     }
 
     #[test]

@@ -33,6 +33,9 @@ mod path;
 #[cfg(feature = "full")]
 mod tests;
 
+/// The file that the packaged systemd unit passes to the server.
+const INSTALLED_SERVER_FILE: &str = "/etc/raftsman/server.toml";
+
 /// Parses the command line over the environment, the file of `--config` and the defaults.
 pub fn parse(args: impl IntoIterator<Item = OsString>) -> Result<Cli, Failure> {
     let args: Vec<OsString> = args.into_iter().collect();
@@ -47,6 +50,9 @@ pub fn parse(args: impl IntoIterator<Item = OsString>) -> Result<Cli, Failure> {
         && let Ok(Some(path)) = given.try_get_one::<PathBuf>("config")
     {
         (command, warnings) = with_file(command, daemon, given, path)?;
+    }
+    if matches!(&args[..], [_, noun, verb, ..] if noun == "snapshot" && verb == "restore") {
+        command = with_server_file(command, &args, Path::new(INSTALLED_SERVER_FILE))?;
     }
     let matches = command.try_get_matches_from_mut(&args).map_err(|error| help::respond(error, &mut command, &args));
     let usage = |error| Failure::Clap(Box::new(hints::add(error, &command, &args)));
@@ -100,19 +106,44 @@ fn with_file(
     path: &Path,
 ) -> Result<(Command, Vec<String>), Failure> {
     let shown = path.display();
+    let (used, ignored) = load(&command, daemon, path)?;
+    let flags = command.find_subcommand(daemon).expect("the command line names this subcommand");
+    let defaults = defaults(flags, given, &used).map_err(|error| Failure::Usage(format!("{shown} {error}")))?;
+    let command = command.mut_subcommand(daemon, |flags| with_defaults(flags, defaults));
+    Ok((command, ignored.iter().map(|warning| format!("{shown} {warning}")).collect()))
+}
+
+/// Gives `snapshot restore` the settings that it shares with the server, so that it restores to where the server will look.
+fn with_server_file(command: Command, args: &[OsString], installed: &Path) -> Result<Command, Failure> {
+    let matches = command.clone().ignore_errors(true).try_get_matches_from(args).ok();
+    let given = matches.as_ref().and_then(ArgMatches::subcommand).and_then(|(_, noun)| noun.subcommand());
+    let flags = command.find_subcommand("snapshot").and_then(|noun| noun.find_subcommand("restore"));
+    let Some(((_, given), flags)) = given.zip(flags) else { return Ok(command) };
+    let is_installed = given.value_source("data_dir") == Some(ValueSource::DefaultValue) && installed.exists();
+    let named = given.try_get_one::<PathBuf>("config").ok().flatten().map(PathBuf::as_path);
+    let Some(path) = named.or(is_installed.then_some(installed)) else { return Ok(command) };
+    let shown = path.display().to_string();
+    let (used, _) = load(&command, "server", path)?;
+    let mut defaults = defaults(flags, given, &used).map_err(|error| Failure::Usage(format!("{shown} {error}")))?;
+    defaults.push(("config".to_owned(), vec![shown]));
+    Ok(command
+        .mut_subcommand("snapshot", |noun| noun.mut_subcommand("restore", |flags| with_defaults(flags, defaults))))
+}
+
+/// Reads a file, and [selects](select) the settings of `daemon`.
+fn load(command: &Command, daemon: &str, path: &Path) -> Result<(Vec<Setting>, Vec<Error>), Failure> {
+    let shown = path.display();
     let bytes = file::read(path).map_err(|error| {
         Failure::Failed(format!("cannot read {shown}: {error}; --config must be the path of a TOML file"))
     })?;
     let file = file::parse(&bytes).map_err(|error| Failure::Failed(format!("{shown} {error}")))?;
-    let (used, ignored) =
-        select(&command, daemon, file).map_err(|error| Failure::Failed(format!("{shown} {error}")))?;
-    let flags = command.find_subcommand(daemon).expect("the command line names this subcommand");
-    let defaults = defaults(flags, given, &used).map_err(|error| Failure::Usage(format!("{shown} {error}")))?;
-    let command = command.mut_subcommand(daemon, |flags| {
-        let set = |flags: Command, (id, values)| flags.mut_arg(id, |arg| arg.required(false).default_values(values));
-        defaults.into_iter().fold(flags, set)
-    });
-    Ok((command, ignored.iter().map(|warning| format!("{shown} {warning}")).collect()))
+    select(command, daemon, file).map_err(|error| Failure::Failed(format!("{shown} {error}")))
+}
+
+/// `defaults` has the values by the id of their flag.
+fn with_defaults(flags: Command, defaults: Vec<(String, Vec<String>)>) -> Command {
+    let set = |flags: Command, (id, values)| flags.mut_arg(id, |arg| arg.required(false).default_values(values));
+    defaults.into_iter().fold(flags, set)
 }
 
 /// Splits the settings into those for `daemon` and warnings about the others.

@@ -67,6 +67,13 @@ impl StoreConnection {
         connection
     }
 
+    /// The PKI directory that the flags name, or else that of the server in `data_dir` or on this machine.
+    #[cfg(feature = "full")]
+    pub fn pki_dir(&self, data_dir: Option<&Path>) -> Option<PathBuf> {
+        let data_dir = data_dir.map(Path::to_owned).or_else(local_data_dir);
+        self.pki_dir.clone().or(data_dir.map(|dir| dir.join("pki")))
+    }
+
     /// Connects to the first endpoint that answers.
     pub async fn open(&self) -> Result<StoreSession, Failure> {
         match local_data_dir().filter(|_| !self.is_named()) {

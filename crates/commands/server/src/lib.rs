@@ -16,6 +16,7 @@ pub use daemon::flags::LogFormat;
 pub use daemon::join::pinned;
 pub use daemon::lifecycle::{Exit, Hooks, run};
 pub use daemon::needs;
+pub use daemon::peers::Servers;
 pub use daemon::ready::Ready;
 pub use daemon::registries::RegistryArgs;
 pub use daemon::scheduler::SchedulerArgs;

@@ -22,7 +22,7 @@ const DAEMONS: Sections = &[
         "node-name node-ip max-pods reserve temporary eviction-hard checkpoint-interval cdi-spec-dir health-check*",
     ),
     ("TLS and certificates", "tls-san certificate-lifetime tls-sni-cert-key pki-dir insecure"),
-    ("Backups", "snapshot-schedule snapshot-destination snapshot-retention"),
+    ("Backups", "snapshot-schedule snapshot-destination snapshot-retention snapshot-include"),
     ("Uploads and results", "files*"),
     ("Logs and history of Jobs", "log-archive* history-* container-log-* log-spool-size"),
     S3,
@@ -69,7 +69,7 @@ const HISTORY: Sections = &[
 fn sections(path: &str) -> Option<Sections> {
     Some(match path {
         "dev" | "server" | "agent" | "store" | "apiserver" | "controllers" | "scheduler" => DAEMONS,
-        "snapshot restore" | "snapshot list" | "snapshot verify" | "key publish" => &[S3],
+        "snapshot save" | "snapshot restore" | "snapshot list" | "snapshot verify" | "key publish" => &[S3],
         "queue create" | "queue update" => QUEUE,
         "webhook add" | "webhook update" => WEBHOOK,
         "job history" => HISTORY,

@@ -76,6 +76,25 @@ fn errors_name_the_line() {
 }
 
 #[test]
+fn a_restore_takes_the_settings_of_the_server() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&file, "init = true\ndata-dir = '/data'\n[server]\nfiles = 's3://bucket/files'").unwrap();
+    let paths = |flags: &[&str]| {
+        let line = [&["raftsman", "snapshot", "restore", "backup.snap"], flags].concat();
+        let args: Vec<OsString> = line.into_iter().map(OsString::from).collect();
+        let command = with_server_file(path::expand_in(commands::command()), &args, file.path()).unwrap();
+        let matches = command.try_get_matches_from(args).unwrap();
+        let restore = matches.subcommand().unwrap().1.subcommand().unwrap().1;
+        ["data_dir", "files"].map(|id| restore.get_one::<PathBuf>(id).map(|path| path.display().to_string()))
+    };
+    let some = |path: &str| Some(path.to_owned());
+    assert_eq!(paths(&[]), [some("/data"), some("s3://bucket/files")]);
+    assert_eq!(paths(&["--data-dir=/other"]), [some("/other"), None], "the installed file is another server's");
+    let config = format!("--config={}", file.path().display());
+    assert_eq!(paths(&["--data-dir=/other", &config]), [some("/other"), some("s3://bucket/files")]);
+}
+
+#[test]
 fn the_real_command_line_is_sound() {
     path::expand_in(commands::command()).debug_assert();
 }

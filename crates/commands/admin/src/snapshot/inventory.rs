@@ -7,6 +7,7 @@ use apiserver::auth::block::BLOCKED;
 use apiserver::auth::{ServiceAccountKeys, UserToken};
 use apiserver::credentials::Revived;
 use apiserver::encryption::{self, DataKeys};
+use apiserver::file_backup::Catalog;
 use apiserver::join::record::{self as join, JoinToken};
 use chrono::{DateTime, Utc};
 use pki::seal::ClusterKey;
@@ -79,7 +80,7 @@ pub struct Inventory {
     credentials: Credentials,
     revived: Revived,
     blocked_users: Vec<String>,
-    pub files: apiserver::Copies,
+    pub files: Catalog,
     lost_secrets: Vec<String>,
     /// The ServiceAccounts that a Pod or a binding names.
     used_accounts: BTreeSet<String>,
@@ -97,7 +98,7 @@ impl Inventory {
             credentials,
             revived: Revived::default(),
             blocked_users: Vec::new(),
-            files: apiserver::Copies::default(),
+            files: Catalog::default(),
             lost_secrets,
             used_accounts,
         }

@@ -66,16 +66,20 @@ impl<'a> Keys<'a> {
         managed::open(&self.files).ok().map(|previous| previous.host.name).or_else(host_name)
     }
 
+    /// Fails if the snapshot needs another key. It writes nothing.
+    pub fn require(&self, found: &Inventory) -> Result<(), Failure> {
+        match needed(found) {
+            Some(needed) if !matches!(self.mode, Mode::Replace(_)) => self.check(&needed?).map(drop),
+            _ => Ok(()),
+        }
+    }
+
     /// Checks the key against the snapshot and writes what the server `name` needs. Returns paragraphs for the operator.
     pub fn install(&self, found: &Inventory, name: &str, now: DateTime<Utc>) -> Result<Vec<String>, Failure> {
-        let needed = match (&found.keyring, &found.data_keys) {
-            (Some(keyring), _) => Keyring::sealed_by(keyring).map_err(damaged_keyring),
-            (None, Some(data_keys)) => Ok(data_keys.cluster_key.clone()),
-            (None, None) => {
-                let has_flag = self.flags.recovery_key.is_some() || self.flags.without_recovery_key;
-                let note = "This snapshot needs no recovery key. Start the server with its `pki create` directory.";
-                return Ok(has_flag.then(|| note.to_owned()).into_iter().collect());
-            }
+        let Some(needed) = needed(found) else {
+            let has_flag = self.flags.recovery_key.is_some() || self.flags.without_recovery_key;
+            let note = "This snapshot needs no recovery key. Start the server with its `pki create` directory.";
+            return Ok(has_flag.then(|| note.to_owned()).into_iter().collect());
         };
         let mut notes = Vec::new();
         match (&self.mode, &found.keyring) {
@@ -212,6 +216,14 @@ admin.kubeconfig in the data directory, and give each user a new kubeconfig with
 with one command, with a token from `raftsman join-token create`:
   raftsman agent --join URL --token TOKEN
 Other servers join with an empty data directory and a token from `raftsman join-token create --type server`.";
+
+/// The fingerprint of the key that the snapshot needs, if it needs one.
+fn needed(found: &Inventory) -> Option<Result<String, Failure>> {
+    match (&found.keyring, &found.data_keys) {
+        (Some(keyring), _) => Some(Keyring::sealed_by(keyring).map_err(damaged_keyring)),
+        (None, data_keys) => data_keys.as_ref().map(|data_keys| Ok(data_keys.cluster_key.clone())),
+    }
+}
 
 fn damaged_keyring(error: pki::Error) -> Failure {
     Failure::Failed(format!(

@@ -3,7 +3,6 @@
 use api::job_state::{JOB_TRACKING, JobState};
 use api::kind::Kind;
 use api::meta::{self, Object};
-use api::pod_phase::Phase;
 use api::storage::{self, DEFAULT_PREFIX, EnvelopeError};
 use api::time::{self, Instant};
 use proto::batch_v1::{CronJob, Job};
@@ -14,9 +13,9 @@ use store::backup::Edit;
 /// A stored object that cannot be paused.
 #[derive(Debug, thiserror::Error)]
 pub enum Undecodable {
-    #[error("cannot suspend the object: {0}")]
+    #[error("cannot pause the object: {0}; --no-pause restores it as it is")]
     Envelope(#[from] EnvelopeError),
-    #[error("cannot suspend the object: {0}")]
+    #[error("cannot pause the object: {0}; --no-pause restores it as it is")]
     Message(#[from] prost::DecodeError),
 }
 
@@ -26,11 +25,13 @@ pub struct Rewriter {
     now: Instant,
     pub jobs: usize,
     pub cron_jobs: usize,
+    /// Those without a Job.
+    pub pods: usize,
 }
 
 impl Rewriter {
     pub fn new(paused: bool, now: Instant) -> Self {
-        Self { paused, now, jobs: 0, cron_jobs: 0 }
+        Self { paused, now, jobs: 0, cron_jobs: 0, pods: 0 }
     }
 
     pub fn edit(&mut self, key: &[u8], value: &[u8]) -> Result<Edit, Undecodable> {
@@ -57,8 +58,14 @@ impl Rewriter {
                 self.cron_jobs += 1;
                 return Ok(put(&cron_job));
             }
-        } else if let Some(pod) = decode::<Pod>(key, value)? {
-            return Ok(hold(pod, self.now));
+        } else if let Some(mut pod) = decode::<Pod>(key, value)? {
+            if is_of_job(&pod) || has_started(&pod) || is_over(&pod) {
+                return Ok(hold(pod, self.now));
+            }
+            // Nothing would replace it.
+            api::restore::pause_pod(&mut pod, self.now);
+            self.pods += 1;
+            return Ok(put(&pod));
         }
         Ok(Edit::Keep)
     }
@@ -87,11 +94,17 @@ fn suspend(suspend: &mut Option<bool>, metadata: &mut Option<ObjectMeta>) -> boo
     true
 }
 
-/// Keeps a Job's Pod from starting work that may have finished after the snapshot.
+fn is_of_job(pod: &Pod) -> bool {
+    pod.controller().is_some_and(|owner| owner.kind == Job::INFO.kind)
+}
+
+fn is_over(pod: &Pod) -> bool {
+    pod.is_deleting() || api::pod_phase::has_ended(pod)
+}
+
+/// Keeps a Job's Pod, or one that has started, from starting work that may have finished after the snapshot.
 fn hold(mut pod: Pod, now: Instant) -> Edit {
-    let phase = pod.status.as_ref().map_or("", |status| &status.phase);
-    let of_job = pod.controller().is_some_and(|owner| owner.kind == Job::INFO.kind);
-    if !of_job || pod.is_deleting() || Phase::of(phase).has_ended() {
+    if is_over(&pod) {
         return Edit::Keep;
     }
     if has_started(&pod) {
@@ -124,7 +137,7 @@ fn has_started(pod: &Pod) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use proto::core_v1::PodStatus;
+    use proto::core_v1::{PodSpec, PodStatus};
 
     use super::*;
 
@@ -141,6 +154,26 @@ mod tests {
         let pod: Pod = decode(b"/registry/pods/a/b", &value).unwrap().unwrap();
         assert!(pod.is_deleting());
         assert_eq!(pod.meta().finalizers, ["example.com/audit"]);
+    }
+
+    #[test]
+    fn a_pod_without_a_job_neither_starts_nor_restarts() {
+        let restored = |phase: &str| {
+            let spec = PodSpec { node_name: "n1".into(), restart_policy: "OnFailure".into(), ..Default::default() };
+            let status = PodStatus { phase: phase.into(), ..Default::default() };
+            let pod = Pod { metadata: Some(ObjectMeta::default()), spec: Some(spec), status: Some(status) };
+            let key = b"/registry/pods/a/b";
+            let Edit::Put(stored) = put(&pod) else { panic!("it has no value") };
+            match Rewriter::new(true, Instant::UNIX_EPOCH).edit(key, &stored).unwrap() {
+                Edit::Put(value) => decode::<Pod>(key, &value).unwrap().unwrap().spec,
+                _ => None,
+            }
+        };
+        let waiting = restored("Pending").unwrap();
+        assert_eq!((&*waiting.scheduling_gates[0].name, &*waiting.node_name), (api::restore::PAUSED, ""));
+        let running = restored("Running").unwrap();
+        assert_eq!((&*running.restart_policy, &*running.node_name), ("Never", "n1"));
+        assert_eq!(restored("Succeeded"), None);
     }
 
     #[test]

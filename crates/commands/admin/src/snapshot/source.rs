@@ -15,16 +15,19 @@ use store::backup::BackupError;
 
 /// A snapshot that can be read on this machine.
 pub struct Source {
+    /// Where it is kept.
+    pub location: Location,
     path: PathBuf,
-    /// The temporary file behind `path`, and its URL.
-    download: Option<(File, String)>,
+    /// The temporary file behind `path`.
+    download: Option<File>,
 }
 
 impl Source {
     /// A download goes to an unnamed file in `scratch`.
     pub async fn fetch(argument: &Path, s3: &S3Flags, scratch: &Path) -> Result<Source, Failure> {
-        let url = match resolve(Location::parse(argument)?, s3).await? {
-            Location::Path(path) => return Ok(Source { path, download: None }),
+        let location = resolve(Location::parse(argument)?, s3).await?;
+        let url = match location.clone() {
+            Location::Path(path) => return Ok(Source { location, path, download: None }),
             Location::S3(url) => url,
         };
         let bucket = Bucket::open(&url, s3)?;
@@ -32,7 +35,7 @@ impl Source {
         let failed = Error::file("write to", scratch);
         let mut file = tempfile::tempfile_in(scratch).map_err(&failed)?;
         bucket.download(&url, |chunk| file.write_all(chunk).map_err(&failed)).await?;
-        Ok(Source { path: backup::path_of(&file), download: Some((file, url.to_string())) })
+        Ok(Source { location, path: backup::path_of(&file), download: Some(file) })
     }
 
     pub fn path(&self) -> &Path {
@@ -41,10 +44,10 @@ impl Source {
 
     /// Names a download by its URL.
     pub fn explain(&self, error: &BackupError) -> Failure {
-        match &self.download {
-            Some((_, url)) => Failure::Failed(error.to_string().replace(&self.path.display().to_string(), url)),
-            None => Failure::failed(error),
+        if self.download.is_none() {
+            return Failure::failed(error);
         }
+        Failure::Failed(error.to_string().replace(&self.path.display().to_string(), &self.location.to_string()))
     }
 }
 

@@ -79,9 +79,10 @@ fn summary(report: &Report, now: DateTime<Utc>) -> String {
 
 fn backup(backup: &Backup, now: DateTime<Utc>) -> String {
     let (Some(time), Some(location)) = (backup.time, &backup.location) else { return "none".to_owned() };
+    let state = if backup.complete == Some(false) { " (incomplete)" } else { "" };
     match backup.server.as_ref().filter(|_| !location.contains("://")) {
-        Some(server) => format!("{}: {location} on {server}", when(time, now)),
-        None => format!("{}: {location}", when(time, now)),
+        Some(server) => format!("{}: {location} on {server}{state}", when(time, now)),
+        None => format!("{}: {location}{state}", when(time, now)),
     }
 }
 

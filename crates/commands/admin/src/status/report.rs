@@ -109,6 +109,8 @@ pub struct Backup {
     /// The server that took it.
     pub server: Option<String>,
     pub only_local: Option<bool>,
+    /// Whether it has all the files that belong to it, if that is known.
+    pub complete: Option<bool>,
 }
 
 impl Facts {
@@ -187,7 +189,7 @@ impl Report {
         }
         if let Some((time, path)) = local_snapshot {
             let location = Some(path.display().to_string());
-            self.backup = Some(Backup { time: Some(time), location, server: None, only_local: None });
+            self.backup = Some(Backup { time: Some(time), location, server: None, only_local: None, complete: None });
             self.unavailable.insert("backup".to_owned(), format!("only this machine's is shown, because {why}"));
         }
     }
@@ -224,6 +226,11 @@ impl Report {
                 location: last.map(|last| last.location.clone()),
                 server: last.map(|last| last.server.clone()),
                 only_local: Some(summary.only_local),
+                complete: last.and_then(|last| match last.files {
+                    backup::FileState::Unknown => None,
+                    backup::FileState::Complete => Some(true),
+                    backup::FileState::Incomplete(_) => Some(false),
+                }),
             });
         }
         self.unavailable.extend(cluster.unavailable);

@@ -13,7 +13,8 @@ use crate::select::Target;
 
 pub async fn resume(args: ResumeArgs<Job>) -> Result<(), Failure> {
     if args.restored {
-        restored::resume_all(&args.action, resume_if_paused).await
+        let jobs = restored::resume_all(&args.action, resume_if_paused).await;
+        jobs.and(restored::resume_pods(&args.action).await)
     } else {
         suspend(args.action, false).await
     }

@@ -40,15 +40,17 @@ pub fn load(file: Option<&Path>, variable: impl Fn(&str) -> Option<String>) -> R
     let credentials = match (file, variable("AWS_ACCESS_KEY_ID"), variable("AWS_SECRET_ACCESS_KEY")) {
         (Some(path), ..) => read(path, &profile)?,
         (None, Some(key_id), Some(secret)) => Credentials { key_id, secret, token: variable("AWS_SESSION_TOKEN") },
-        (None, None, None) => {
-            let usual = || Some(Path::new(&variable("HOME")?).join(".aws/credentials")).filter(|path| path.exists());
-            let path = variable("AWS_SHARED_CREDENTIALS_FILE").map(PathBuf::from).or_else(usual);
-            read(&path.ok_or(Error::Missing)?, &profile)?
-        }
+        (None, None, None) => read(&default_file(variable).ok_or(Error::Missing)?, &profile)?,
         _ => return Err(Error::Incomplete),
     };
     check([&credentials.key_id, &credentials.secret].into_iter().chain(&credentials.token))?;
     Ok(credentials)
+}
+
+/// The file that is read if neither a flag nor the variables have the keys.
+pub fn default_file(variable: impl Fn(&str) -> Option<String>) -> Option<PathBuf> {
+    let usual = || Some(Path::new(&variable("HOME")?).join(".aws/credentials")).filter(|path| path.exists());
+    variable("AWS_SHARED_CREDENTIALS_FILE").map(PathBuf::from).or_else(usual)
 }
 
 /// The signer panics on what cannot be an HTTP header.

@@ -1,8 +1,8 @@
 //! Snapshots in a directory.
 
-use std::fs::{self};
+use std::fs::{self, File};
 use std::io;
-use std::os::unix::fs::DirBuilderExt;
+use std::os::unix::fs::{DirBuilderExt, MetadataExt};
 use std::path::Path;
 
 use tempfile::NamedTempFile;
@@ -11,6 +11,8 @@ use super::name::Name;
 use super::{Entry, Error};
 
 const PARTIAL: &str = ".part";
+/// Left free on the store's disk, in addition to what the store needs to stay without an alarm.
+const MARGIN_BYTES: u64 = 128 << 20;
 /// The `f_type` in statfs(2) of NFS, SMB, CIFS, SMB2, Ceph, FUSE, 9P, Lustre, GPFS, GFS2 and OCFS2.
 const NETWORK_FILE_SYSTEMS: [u32; 11] = [
     0x6969,
@@ -58,8 +60,12 @@ pub(crate) async fn exists(path: &Path) -> Result<bool, Error> {
     blocking("read", path, Path::try_exists).await
 }
 
+pub(crate) async fn open(path: &Path) -> Result<File, Error> {
+    blocking("read", path, |path| File::open(path)).await
+}
+
 pub(crate) async fn revision(path: &Path) -> Result<i64, Error> {
-    blocking("read", path, |path| store::backup::revision(fs::File::open(path)?)).await
+    blocking("read", path, |path| store::backup::revision(File::open(path)?)).await
 }
 
 pub(crate) async fn delete(path: &Path) -> Result<(), Error> {
@@ -93,6 +99,18 @@ pub(crate) async fn begin(directory: &Path, cluster: u64) -> Result<NamedTempFil
         tempfile::Builder::new().prefix(&prefix).suffix(PARTIAL).tempfile_in(directory)
     })
     .await
+}
+
+/// The free bytes on the disk of `file`, and how many of them must stay free because the store is on it too.
+pub(crate) fn space(file: &File, data_dir: &Path, quota: i64) -> io::Result<(u64, u64)> {
+    let disk = nix::sys::statvfs::fstatvfs(file)?;
+    let (total, free) = (disk.blocks() * disk.fragment_size(), disk.blocks_available() * disk.fragment_size());
+    if total == 0 {
+        // Some FUSE file systems report no size.
+        return Ok((u64::MAX, 0));
+    }
+    let shares_disk = file.metadata()?.dev() == data_dir.join("store").metadata()?.dev();
+    Ok((free, if shares_disk { store::space_needed(quota, total).0 + MARGIN_BYTES } else { 0 }))
 }
 
 /// Gives a complete file its final name, durably.

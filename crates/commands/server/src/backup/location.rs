@@ -2,9 +2,15 @@
 
 use std::fmt;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use apiserver::blobs::Backend;
+use object_store::ObjectStore;
+use sha2::{Digest, Sha256};
 
 use super::name::Name;
-use super::s3::{Bucket, S3Flags, S3Url};
+use super::s3::{self, Bucket, S3Flags, S3Url};
 use super::{Entry, Error, directory};
 
 /// A directory, a prefix in a bucket, or one snapshot in either.
@@ -12,6 +18,11 @@ use super::{Entry, Error, directory};
 pub enum Location {
     Path(PathBuf),
     S3(S3Url),
+}
+
+/// Whether the value of `--files` or `--log-archive` means that nothing is stored.
+pub fn is_off(value: &Path) -> bool {
+    value.as_os_str().eq_ignore_ascii_case("off")
 }
 
 impl Location {
@@ -36,10 +47,34 @@ impl Location {
         }
     }
 
-    pub fn join(&self, name: Name) -> Location {
+    pub fn join(&self, name: impl fmt::Display) -> Location {
         match self {
             Location::Path(path) => Location::Path(path.join(name.to_string())),
             Location::S3(url) => Location::S3(url.join(name)),
+        }
+    }
+
+    /// The last segment; empty if there is none.
+    pub fn file_name(&self) -> String {
+        match self {
+            Location::Path(path) => path.file_name().unwrap_or_default().to_string_lossy().into_owned(),
+            Location::S3(url) => url.file_name().unwrap_or_default().to_owned(),
+        }
+    }
+
+    /// The directory or prefix that has this file.
+    pub fn parent(&self) -> Location {
+        match self {
+            Location::Path(path) => Location::Path(path.parent().unwrap_or(path).to_owned()),
+            Location::S3(url) => Location::S3(url.parent()),
+        }
+    }
+
+    /// This directory or prefix as a store of blobs. It touches nothing yet.
+    pub fn backend(&self, s3: &S3Flags) -> Backend {
+        match self {
+            Location::Path(path) => Backend::Directory(path.clone()),
+            Location::S3(url) => Backend::Bucket(Arc::new(Prefix { url: url.clone(), flags: s3.clone() })),
         }
     }
 
@@ -80,6 +115,27 @@ impl fmt::Display for Location {
             Location::Path(path) => path.display().fmt(f),
             Location::S3(url) => url.fmt(f),
         }
+    }
+}
+
+#[derive(Debug)]
+struct Prefix {
+    url: S3Url,
+    flags: S3Flags,
+}
+
+impl apiserver::blobs::Bucket for Prefix {
+    fn id(&self) -> String {
+        let endpoint = self.flags.endpoint().ok().flatten().map(String::from).unwrap_or_default();
+        format!("{:.32x}", Sha256::digest(format!("{endpoint} {}", self.url)))
+    }
+
+    fn open(&self, stall: Duration) -> std::io::Result<Arc<dyn ObjectStore>> {
+        Ok(Bucket::open_with_timeout(&self.url, &self.flags, stall).map_err(std::io::Error::other)?.below(&self.url))
+    }
+
+    fn describe(&self, error: &object_store::Error) -> String {
+        format!("{}: {}", self.url, s3::reason(error))
     }
 }
 

@@ -2,6 +2,8 @@
 
 mod credentials;
 pub(crate) mod directory;
+pub mod file_store;
+pub mod files;
 pub mod location;
 pub(crate) mod mounts;
 pub mod name;

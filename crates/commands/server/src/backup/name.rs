@@ -9,6 +9,7 @@
 
 use std::fmt;
 
+use apiserver::file_backup::SnapshotState;
 use chrono::{DateTime, NaiveDateTime, Utc};
 
 const TIME: &str = "%Y%m%dT%H%M%SZ";
@@ -52,6 +53,15 @@ pub(crate) fn expired(present: impl IntoIterator<Item = Name>, current: Name, ke
     own
 }
 
+/// The positions of the snapshots that no incomplete one may displace. `states` begin with the newest.
+///
+/// One without a list may have needed no files, and is then complete too.
+pub(crate) fn spared(states: &[SnapshotState]) -> Vec<usize> {
+    let complete = states.iter().position(|state| *state == SnapshotState::Complete);
+    let newer = &states[..complete.unwrap_or(states.len())];
+    newer.iter().position(|state| *state == SnapshotState::Unlisted).into_iter().chain(complete).collect()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -78,5 +88,13 @@ mod tests {
         assert_eq!(expired(present, name(1, 30), 2), [name(1, 10)]);
         assert_eq!(expired(present, name(1, 30), 1), [name(1, 10), name(1, 20)]);
         assert_eq!(expired(present, name(1, 40), 3), [], "a failed snapshot displaces nothing");
+    }
+
+    #[test]
+    fn the_last_complete_snapshot_outlasts_incomplete_ones() {
+        use SnapshotState::{Complete, Incomplete, Unlisted};
+        assert_eq!(spared(&[Incomplete, Incomplete, Complete, Unlisted, Complete]), [2]);
+        assert_eq!(spared(&[Incomplete, Unlisted, Unlisted, Complete]), [1, 3]);
+        assert!(spared(&[Incomplete, Incomplete]).is_empty());
     }
 }

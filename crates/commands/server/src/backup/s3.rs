@@ -17,7 +17,7 @@ use futures::TryStreamExt;
 use http_client::Proxy;
 use object_store::aws::{self, AmazonS3, AmazonS3Builder, AwsCredential, AwsCredentialProvider};
 use object_store::client::HttpClient;
-use object_store::path::Path as Key;
+use object_store::path::{Path as Key, PathPart};
 use object_store::prefix::PrefixStore;
 use object_store::{
     Attribute, Attributes, MultipartUpload, ObjectStore, ObjectStoreExt, RetryConfig, StaticCredentialProvider,
@@ -61,8 +61,17 @@ impl S3Url {
         Ok(S3Url { bucket: bucket.to_owned(), key })
     }
 
-    pub fn join(&self, name: Name) -> S3Url {
-        S3Url { bucket: self.bucket.clone(), key: self.key.parts().chain([name.to_string().into()]).collect() }
+    pub fn join(&self, name: impl fmt::Display) -> S3Url {
+        let name = name.to_string();
+        // A name from a URL is taken as it is, as `parse` does.
+        let last = PathPart::parse(&name).unwrap_or_else(|_| name.as_str().into());
+        S3Url { bucket: self.bucket.clone(), key: self.key.parts().chain([last]).collect() }
+    }
+
+    /// Without its last segment.
+    pub fn parent(&self) -> S3Url {
+        let kept = self.key.parts().count().saturating_sub(1);
+        S3Url { bucket: self.bucket.clone(), key: self.key.parts().take(kept).collect() }
     }
 
     /// The last segment; `None` for the bucket itself.
@@ -194,6 +203,15 @@ impl Bucket {
         }
     }
 
+    /// Without the permission to list, S3 denies the request for an absent object. That is an error here.
+    pub async fn exists(&self, url: &S3Url) -> Result<bool, Error> {
+        match self.0.get(&url.key).await {
+            Ok(_) => Ok(true),
+            Err(object_store::Error::NotFound { .. }) => Ok(false),
+            Err(error) => Err(url.error("read", &error)),
+        }
+    }
+
     /// Passes the object to `sink` in chunks.
     pub async fn download(&self, url: &S3Url, mut sink: impl FnMut(&[u8]) -> Result<(), Error>) -> Result<(), Error> {
         let failed = |error| match error {
@@ -208,7 +226,7 @@ impl Bucket {
     }
 
     /// Uploads `file`, and reads it back. S3 shows an object only when it is complete.
-    pub(crate) async fn upload(&self, file: &File, bytes: u64, url: &S3Url) -> Result<(), Error> {
+    pub async fn upload(&self, file: &File, bytes: u64, url: &S3Url) -> Result<(), Error> {
         let failed = |error| url.error("upload", &error);
         let mut sent = Sha256::new();
         if bytes <= PART_BYTES {

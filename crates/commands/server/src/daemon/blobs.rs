@@ -7,13 +7,11 @@ use std::time::Duration;
 use apiserver::blobs::{Backend, Config};
 use data_dir::member::MemberFiles;
 use exit_code::Failure;
-use object_store::ObjectStore;
 use pacing::duration;
-use sha2::{Digest, Sha256};
 
 use super::peers::Servers;
-use crate::backup::location::Location;
-use crate::backup::s3::{self, Bucket, S3Flags, S3Url};
+use crate::backup::location::{Location, is_off};
+use crate::backup::s3::{Bucket, S3Flags};
 
 pub fn retention(text: &str, instead: &str) -> Result<Duration, String> {
     let age = duration::parse(text).map_err(|error| error.to_string())?;
@@ -38,10 +36,6 @@ pub fn directory(flag: &str, value: Option<&Path>, data_dir: &Path) -> Option<Pa
         Ok(Location::Path(path)) if !is_off(value) => Some(path),
         _ => None,
     }
-}
-
-fn is_off(value: &Path) -> bool {
-    value.as_os_str().eq_ignore_ascii_case("off")
 }
 
 /// The settings that follow from the value of `--FLAG`. The default is the directory FLAG in `data_dir`. `content` is for messages.
@@ -74,31 +68,10 @@ pub fn config(
             Location::S3(url) => {
                 // Checks the flags and the credentials. The bucket itself may be down.
                 Bucket::open(&url, s3).map_err(invalid)?;
-                Backend::Bucket(Arc::new(Prefix { url, flags: s3.clone() }))
+                Location::S3(url).backend(s3)
             }
         }),
     };
     let kubeconfig = files.map(|files| files.path("control-plane.kubeconfig"));
     Ok(Config { backend, peers: Some(Arc::new(Servers::new(kubeconfig))), ..Config::default() })
-}
-
-#[derive(Debug)]
-struct Prefix {
-    url: S3Url,
-    flags: S3Flags,
-}
-
-impl apiserver::blobs::Bucket for Prefix {
-    fn id(&self) -> String {
-        let endpoint = self.flags.endpoint().ok().flatten().map(String::from).unwrap_or_default();
-        format!("{:.32x}", Sha256::digest(format!("{endpoint} {}", self.url)))
-    }
-
-    fn open(&self, stall: Duration) -> std::io::Result<Arc<dyn ObjectStore>> {
-        Ok(Bucket::open_with_timeout(&self.url, &self.flags, stall).map_err(std::io::Error::other)?.below(&self.url))
-    }
-
-    fn describe(&self, error: &object_store::Error) -> String {
-        format!("{}: {}", self.url, s3::reason(error))
-    }
 }

@@ -139,6 +139,7 @@ pub async fn run(mut args: DevArgs, prepare: PrepareNode, components: &mut Compo
         snapshots: None,
         log_archive,
         job_files,
+        file_store: args.job_files.file_store(&data, &args.s3),
         encrypt_new_cluster: false,
         allow_simulated_nodes: args.node.is_simulated(),
         pod_defaults: PodDefaults { fallback_storage_class: true, ..args.pod_defaults },

@@ -9,6 +9,7 @@ use exit_code::Failure;
 
 use super::blobs::{self, max_size, size};
 use super::needs::{BlobContent, BlobDirectory};
+use crate::backup::file_store::FileStore;
 use crate::backup::s3::S3Flags;
 
 /// Shared by `dev`, `server` and `apiserver`.
@@ -36,6 +37,11 @@ impl JobFilesFlags {
     pub fn needs(&self, data_dir: &Path) -> Option<BlobDirectory> {
         let path = blobs::directory("files", self.files.as_deref(), data_dir)?;
         Some(BlobDirectory { content: BlobContent::Files, path, min_free_bytes: self.files_min_free })
+    }
+
+    /// What `snapshot save` needs to find the files; `None` if this server stores none.
+    pub fn file_store(&self, data_dir: &Path, s3: &S3Flags) -> Option<FileStore> {
+        FileStore::new(self.files.as_deref(), data_dir, s3)
     }
 
     /// The settings without this server's name and URL. `data_dir` is `None` for a daemon that has none.

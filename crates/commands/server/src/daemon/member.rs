@@ -17,6 +17,7 @@ use super::metrics::Metrics;
 use super::pod_defaults::PodDefaults;
 use super::requests::Requests;
 use super::{controllers, remote, renewal, scheduler, shared_settings, snapshots};
+use crate::backup::file_store::FileStore;
 
 /// How long handing over leadership may hold up a stop.
 const HAND_OVER_MAX: Duration = Duration::from_secs(10);
@@ -37,6 +38,7 @@ pub struct Member {
     pub requests: Requests,
     pub log_archive: apiserver::blobs::Config,
     pub job_files: apiserver::blobs::Config,
+    pub file_store: Option<FileStore>,
     pub snapshots: Option<snapshots::Settings>,
     /// Whether a new cluster encrypts Secrets from the start, given a cluster key.
     pub encrypt_new_cluster: bool,
@@ -81,6 +83,10 @@ impl Member {
         if let (Some(home), Some(_)) = (&home, &self.advertise_api) {
             super::known_members::start(components, self.data_dir, home.clone()).await?;
         }
+        if let (Some(home), Some(file_store)) = (&home, &self.file_store) {
+            snapshots::announce(components, &name, file_store, home.clone()).await?;
+        }
+        let snapshot_files = snapshots::Files::new(&self.job_files);
         let is_member = home.is_some();
         let located =
             |config| apiserver::blobs::Config { name: name.clone(), url: api_url.clone(), is_member, ..config };
@@ -124,7 +130,7 @@ impl Member {
         let config = ::scheduler::Config { client, holder, prefer, mode, link, metrics: plane, ready: None };
         scheduler::start(components, config).await?;
         if let (Some(settings), Some(home)) = (self.snapshots, home) {
-            snapshots::start(components, settings, &name, home, ready.clock, &metrics.plane).await?;
+            snapshots::start(components, settings, snapshot_files, &name, home, ready.clock, &metrics.plane).await?;
         }
         Ok(ready.inside)
     }

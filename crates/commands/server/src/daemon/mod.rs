@@ -35,7 +35,7 @@ mod memory;
 mod metrics;
 pub mod needs;
 mod network;
-mod peers;
+pub mod peers;
 mod pod_defaults;
 mod process;
 pub mod ready;

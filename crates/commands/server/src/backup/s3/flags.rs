@@ -4,10 +4,12 @@ use std::path::PathBuf;
 
 use http_client::{CaError, Proxy, Trust};
 use reqwest::Url;
+use serde::{Deserialize, Serialize};
 
-use crate::backup::Error;
+use crate::backup::{Error, credentials};
 
-#[derive(Clone, Debug, Default, clap::Args)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, clap::Args)]
+#[serde(default)]
 pub struct S3Flags {
     /// URL of an S3-compatible service [default: AWS_ENDPOINT_URL_S3, AWS_ENDPOINT_URL, or Amazon S3]
     #[arg(long, value_name = "URL", env = "RAFTSMAN_S3_ENDPOINT")]
@@ -39,7 +41,7 @@ pub struct S3Flags {
     pub(super) s3_sse_kms_key_id: Option<String>,
 }
 
-#[derive(Clone, Copy, Debug, Default, PartialEq, clap::ValueEnum)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize, clap::ValueEnum)]
 pub(super) enum Auth {
     #[default]
     Keys,
@@ -47,14 +49,14 @@ pub(super) enum Auth {
     WebIdentity,
 }
 
-#[derive(Clone, Copy, Debug, Default, PartialEq, clap::ValueEnum)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize, clap::ValueEnum)]
 enum Addressing {
     #[default]
     Path,
     Virtual,
 }
 
-#[derive(Clone, Copy, Debug, Default, PartialEq, clap::ValueEnum)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize, clap::ValueEnum)]
 pub(super) enum Checksum {
     #[default]
     Md5,
@@ -90,6 +92,30 @@ impl S3Flags {
             .or_else(from_environment)
             .map(|text| parse_endpoint(&text, "--s3-endpoint"))
             .transpose()
+    }
+
+    /// These flags for another process on this machine, which has other variables and another working directory. Access keys
+    /// in variables are not passed on.
+    pub(crate) fn resolved(&self) -> S3Flags {
+        let absolute = |path: PathBuf| std::path::absolute(&path).unwrap_or(path);
+        let uses_file = self.s3_auth == Auth::Keys && variable("AWS_ACCESS_KEY_ID").is_none();
+        let usual_file = uses_file.then(|| credentials::default_file(variable)).flatten();
+        S3Flags {
+            s3_endpoint: self.endpoint().ok().flatten().map(String::from),
+            s3_region: self.region().ok(),
+            s3_credentials_file: self.s3_credentials_file.clone().or(usual_file).map(absolute),
+            s3_ca: self.ca_file().map(absolute),
+            ..self.clone()
+        }
+    }
+
+    /// The same service, with the credentials that `other` selects.
+    pub(crate) fn with_credentials_of(&self, other: &S3Flags) -> S3Flags {
+        S3Flags { s3_auth: other.s3_auth, s3_credentials_file: other.s3_credentials_file.clone(), ..self.clone() }
+    }
+
+    fn ca_file(&self) -> Option<PathBuf> {
+        self.s3_ca.clone().or_else(|| variable("AWS_CA_BUNDLE").map(PathBuf::from))
     }
 
     /// Checks the flags that need no file.
@@ -133,7 +159,7 @@ impl S3Flags {
 
     pub(super) fn http_client(&self, url: &str, proxy: Proxy) -> Result<reqwest::Client, Error> {
         let mut trust = if url.starts_with("https:") { Trust::system() } else { Trust::default() };
-        if let Some(path) = self.s3_ca.clone().or_else(|| variable("AWS_CA_BUNDLE").map(PathBuf::from)) {
+        if let Some(path) = self.ca_file() {
             match trust.add_file(&path) {
                 Ok(()) | Err(CaError::Invalid { added: 1.., .. }) => {}
                 Err(CaError::Unreadable(error)) => {

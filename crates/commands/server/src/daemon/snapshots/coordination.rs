@@ -69,7 +69,11 @@ impl Keys {
     }
 
     pub async fn is_claimed(&self) -> Result<bool, Status> {
-        let request = RangeRequest { key: self.claim.clone(), ..Default::default() };
+        self.exists(self.claim.clone()).await
+    }
+
+    pub async fn exists(&self, key: Bytes) -> Result<bool, Status> {
+        let request = RangeRequest { key, ..Default::default() };
         Ok(!KvClient::new(self.store.clone()).range(request).await?.get_ref().kvs.is_empty())
     }
 

@@ -3,12 +3,14 @@
 use std::path::{Path, PathBuf};
 
 use api::schedule::Schedule;
+use apiserver::file_backup::Contents;
 use chrono::Utc;
 use data_dir::managed;
 use data_dir::member::MemberFiles;
 use exit_code::Failure;
 use sha2::{Digest, Sha256};
 
+use crate::backup::files::Include;
 use crate::backup::location::Location;
 use crate::backup::s3::S3Flags;
 
@@ -19,7 +21,7 @@ const DEFAULT_RETENTION: u16 = 8;
 #[derive(Clone, Debug, clap::Args)]
 pub struct SnapshotFlags {
     /// When to take snapshots: a cron expression in UTC, `@every 30m`, or `off` [default: `0 */6 * * *` in a cluster
-    /// created with --init, or with --snapshot-destination or --snapshot-retention; otherwise off]
+    /// created with --init, or with another --snapshot flag; otherwise off]
     #[arg(long, value_name = "CRON", env = "RAFTSMAN_SNAPSHOT_SCHEDULE", value_parser = when)]
     snapshot_schedule: Option<When>,
     /// Directory or s3://BUCKET/PREFIX for scheduled snapshots [default: DATA_DIR/snapshots]
@@ -28,6 +30,10 @@ pub struct SnapshotFlags {
     /// Number of scheduled snapshots to keep, from 1 to 10000 [default: 8]
     #[arg(long, value_name = "N", env = "RAFTSMAN_SNAPSHOT_RETENTION", value_parser = clap::value_parser!(u16).range(1..=10_000))]
     snapshot_retention: Option<u16>,
+    /// Comma-separated files that scheduled snapshots include, in addition to the uploads of CronJobs, PodTemplates and
+    /// unfinished Jobs
+    #[arg(long, value_name = "FILES", env = "RAFTSMAN_SNAPSHOT_INCLUDE", value_enum, value_delimiter = ',')]
+    snapshot_include: Vec<Include>,
     #[command(flatten)]
     pub s3: S3Flags,
 }
@@ -63,6 +69,7 @@ pub struct Settings {
     /// directory.
     pub(super) destination_id: String,
     pub(super) retention: usize,
+    pub(super) included: Contents,
     pub(super) s3: S3Flags,
     pub(super) data_dir: PathBuf,
     /// Whether a flag asks for snapshots. Otherwise only a managed server takes them.
@@ -72,11 +79,16 @@ pub struct Settings {
 
 impl Settings {
     /// The flags and values that must be equal on the servers that have this destination.
-    pub fn shared(&self) -> [(String, String); 2] {
+    pub fn shared(&self) -> [(String, String); 3] {
         let scope =
             if self.destination_id == DEFAULT_ID { String::new() } else { format!(" for {}", self.destination) };
-        [("--snapshot-retention", self.retention.to_string()), ("--snapshot-schedule", self.schedule_text.clone())]
-            .map(|(flag, value)| (format!("{flag}{scope}"), value))
+        let included: Vec<String> = self.included.iter().map(|content| format!("{content:?}").to_lowercase()).collect();
+        [
+            ("--snapshot-include", included.join(",")),
+            ("--snapshot-retention", self.retention.to_string()),
+            ("--snapshot-schedule", self.schedule_text.clone()),
+        ]
+        .map(|(flag, value)| (format!("{flag}{scope}"), value))
     }
 
     pub(super) fn is_enabled(&self) -> bool {
@@ -103,7 +115,8 @@ impl SnapshotFlags {
         };
         let is_requested = self.snapshot_schedule.is_some()
             || self.snapshot_destination.is_some()
-            || self.snapshot_retention.is_some();
+            || self.snapshot_retention.is_some()
+            || !self.snapshot_include.is_empty();
         if is_requested && !has_store {
             return Err(Failure::Usage(
                 "scheduled snapshots need the built-in store; remove the --snapshot flags, and back up the store of \
@@ -130,6 +143,7 @@ impl SnapshotFlags {
             destination,
             destination_id,
             retention: self.snapshot_retention.unwrap_or(DEFAULT_RETENTION).into(),
+            included: Include::contents(&self.snapshot_include),
             s3: self.s3.clone(),
             data_dir: data_dir.to_owned(),
             is_requested,
@@ -182,6 +196,7 @@ mod tests {
             (&["--snapshot-schedule", "0 0 31 2 *"], "never fires"),
             (&["--snapshot-schedule", "CRON_TZ=Asia/Tokyo 0 3 * * *"], "UTC"),
             (&["--snapshot-retention", "0"], "1..=10000"),
+            (&["--snapshot-include", "results,logs"], "checkpoints"),
             (&["--snapshot-destination", "https://example.com/bucket"], "--s3-endpoint"),
             (&["--snapshot-destination", "/data/store/snapshots"], "must be outside"),
             (&["--snapshot-destination", "s3://b", "--s3-endpoint", "localhost:9000"], "invalid --s3-endpoint"),

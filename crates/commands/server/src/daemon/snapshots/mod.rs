@@ -1,15 +1,19 @@
 //! Scheduled snapshots. Every server runs the schedule, and for each time and destination one of them does the work:
 //!
 //! ```text
-//!   due? --> claim (a lease in the store) --> write a temporary file --> verify --> rename or upload
-//!        --> delete expired snapshots --> record the outcome --> release the claim
+//!   due? --> claim (a lease in the store) --> write a temporary file --> verify --> copy its files --> rename or upload
+//!        --> delete expired snapshots and unused files --> record the outcome --> release the claim
 //! ```
 //!
-//! A server that fails or dies leaves the time to the others. No failure stops the server.
+//! A server that fails or dies leaves the time to the others. No failure stops the server. A snapshot whose files
+//! cannot be copied is kept, and its server tries the files again.
 
+mod announcement;
 mod coordination;
+mod files;
 mod flags;
 mod metrics;
+mod retention;
 mod schedule;
 mod take;
 
@@ -22,6 +26,8 @@ use transport::Line;
 
 use super::components::Components;
 
+pub use announcement::announce;
+pub use files::Files;
 pub use flags::{Settings, SnapshotFlags};
 
 /// How often a server without a schedule checks whether `pki adopt` has made it a managed server.
@@ -31,6 +37,7 @@ const ADOPTION_POLL: Duration = Duration::from_secs(5);
 pub async fn start(
     components: &mut Components,
     settings: Settings,
+    files: Files,
     name: &str,
     store: Line,
     clock: apiserver::ClusterClock,
@@ -42,7 +49,7 @@ pub async fn start(
             tokio::time::sleep(ADOPTION_POLL).await;
         }
         let metrics = metrics::Metrics::register(&mut registry.lock());
-        schedule::Schedule::new(settings, server, store, clock, metrics).run().await;
+        schedule::Schedule::new(settings, files, server, store, clock, metrics).run().await;
     };
     let run = |started: oneshot::Sender<()>, stop| async move {
         let _heard = started.send(());

@@ -4,17 +4,20 @@ use std::time::Duration;
 
 use apiserver::ClusterClock;
 use chrono::{DateTime, Utc};
-use tonic::Code;
+use tokio::time::Instant;
+use tonic::{Code, Status};
 use tracing::Instrument;
 use transport::Line;
 
 use super::coordination::{Keys, State};
+use super::files::{Files, Snapshot};
 use super::flags::Settings;
 use super::metrics::Metrics;
+use super::retention;
 use super::take::{self, Error};
 use crate::backup::location::Location;
 use crate::backup::name::Name;
-use crate::backup::status::{self, Failed, Record, Taken};
+use crate::backup::status::{self, Failed, FileState, Record, Taken};
 
 /// How often a server checks on another one that is taking the snapshot.
 const POLL: Duration = Duration::from_secs(1);
@@ -29,6 +32,7 @@ const CHECK_BUCKET: Duration = Duration::from_secs(30);
 
 pub struct Schedule {
     settings: Settings,
+    files: Files,
     server: String,
     store: Line,
     keys: Keys,
@@ -43,15 +47,45 @@ enum Progress {
     Waiting,
 }
 
+/// The outcome of another attempt at the files of the last snapshot.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Repair {
+    /// It has them all, or it is another server's.
+    Done,
+    Incomplete,
+    /// The cluster has deleted one of them since, so only a new snapshot can be complete.
+    Outdated,
+}
+
+/// When to make that attempt.
+#[derive(Clone, Copy)]
+struct NextRepair {
+    at: Instant,
+    delay: Duration,
+}
+
+impl NextRepair {
+    fn after(delay: Duration) -> NextRepair {
+        NextRepair { at: Instant::now() + delay, delay }
+    }
+}
+
 /// Whether the latest scheduled time still needs a snapshot. Earlier times that were missed need none of their own.
 fn is_due(last: Option<DateTime<Utc>>, scheduled: DateTime<Utc>, now: DateTime<Utc>) -> bool {
     last.is_none_or(|last| last < scheduled || api::clock::is_future(last, now))
 }
 
 impl Schedule {
-    pub fn new(settings: Settings, server: String, store: Line, clock: ClusterClock, metrics: Metrics) -> Schedule {
+    pub fn new(
+        settings: Settings,
+        files: Files,
+        server: String,
+        store: Line,
+        clock: ClusterClock,
+        metrics: Metrics,
+    ) -> Schedule {
         let keys = Keys::new(store.clone(), &settings.destination_id);
-        Schedule { settings, server, store, keys, clock, metrics }
+        Schedule { settings, files, server, store, keys, clock, metrics }
     }
 
     pub async fn run(self) {
@@ -61,6 +95,10 @@ impl Schedule {
         let check = if matches!(self.settings.destination, Location::S3(_)) { CHECK_BUCKET } else { CHECK_DIRECTORY };
         // A time's snapshot is replaced only once, because something may delete or move every snapshot as soon as it is written.
         let mut replaced = None;
+        // An outdated one too, because running tasks may keep replacing their checkpoints.
+        let mut outdated = None;
+        let mut next_repair: Option<NextRepair> = None;
+        let mut is_forced = false;
         loop {
             let mut pause = check;
             let latest = self.settings.schedule.latest(self.clock.now());
@@ -71,16 +109,37 @@ impl Schedule {
             if is_lost && done == latest && replaced != latest {
                 (done, replaced) = (None, latest);
             }
+            if let Some(scheduled) = latest.filter(|_| latest == done)
+                && let Some(due) = next_repair.take_if(|next| next.at <= Instant::now())
+            {
+                let repair = self.repair(scheduled).await.unwrap_or_else(|status| {
+                    tracing::debug!("cannot retry the files of the last snapshot: {}", status.message());
+                    Repair::Incomplete
+                });
+                if repair == Repair::Outdated && outdated != latest {
+                    (done, outdated) = (None, latest);
+                    is_forced = true;
+                } else if repair != Repair::Done {
+                    next_repair = Some(NextRepair::after(RETRY_MAX.min(due.delay * 2)));
+                }
+            }
             if let Some(scheduled) = latest.filter(|_| latest != done) {
                 let span = tracing::info_span!("snapshot", scheduled = %status::timestamp(scheduled));
-                match self.serve(scheduled).instrument(span).await {
-                    Ok(Progress::Done) => (done, retry) = (latest, RETRY_FIRST),
+                match self.serve(scheduled, is_forced && outdated == latest).instrument(span).await {
+                    Ok(Progress::Done) => {
+                        (done, retry) = (latest, RETRY_FIRST);
+                        is_forced = false;
+                        next_repair = Some(NextRepair::after(RETRY_FIRST));
+                    }
                     Ok(Progress::Waiting) => pause = POLL,
                     Err(error) => {
                         self.report(&error);
                         (pause, retry) = (retry, RETRY_MAX.min(retry * 2));
                     }
                 }
+            }
+            if let Some(next) = next_repair.filter(|_| latest.is_some() && latest == done) {
+                pause = pause.min(next.at.saturating_duration_since(Instant::now()));
             }
             let next = latest.and_then(|latest| self.settings.schedule.next_after(latest));
             let until_next = next.map_or(RETRY_MAX, |next| (next - self.clock.now()).to_std().unwrap_or_default());
@@ -126,11 +185,53 @@ impl Schedule {
         tracing::error!("scheduled snapshot failed: {error}");
     }
 
-    async fn serve(&self, scheduled: DateTime<Utc>) -> Result<Progress, Error> {
+    /// Copies the files that the snapshot of this time lacks, if this server has taken it.
+    async fn repair(&self, scheduled: DateTime<Utc>) -> Result<Repair, Status> {
+        let state = self.keys.read().await?;
+        let Some(record @ Record { last: Some(last), .. }) = &state.record else { return Ok(Repair::Done) };
+        if last.files == FileState::Complete || last.server != self.server || last.scheduled != scheduled {
+            return Ok(Repair::Done);
+        }
+        let Some(claim) = self.keys.claim(&state, &self.server).await? else { return Ok(Repair::Incomplete) };
+        let name = Name { scheduled, cluster: state.cluster };
+        let snapshot = Snapshot { name, bytes: last.bytes, revision: last.revision };
+        let files = tokio::select! {
+            files = self.files.retry(&self.settings, &self.store, snapshot, self.clock.now()) => files,
+            never = self.keys.renew(Some(claim)) => match never {},
+        };
+        let mut recorded = Ok(());
+        if files != last.files {
+            let last = Some(Taken { files: files.clone(), ..last.clone() });
+            recorded = self.keys.write(&state, &Record { last, ..record.clone() }).await;
+        }
+        self.keys.release(claim).await;
+        recorded?;
+        self.report_files(&last.location, &files);
+        if files == FileState::Complete {
+            tracing::info!("copied the remaining files of the snapshot {}", last.location);
+            return Ok(Repair::Done);
+        }
+        for key in self.files.missing_records() {
+            if !self.keys.exists(key.into()).await? {
+                return Ok(Repair::Outdated);
+            }
+        }
+        Ok(Repair::Incomplete)
+    }
+
+    fn report_files(&self, location: &str, files: &FileState) {
+        if let FileState::Incomplete(problem) = files {
+            self.metrics.failures.inc();
+            tracing::error!("the backup {location} is incomplete: {problem}");
+        }
+    }
+
+    /// `is_forced`: the time gets another snapshot, even if it has one.
+    async fn serve(&self, scheduled: DateTime<Utc>, is_forced: bool) -> Result<Progress, Error> {
         let state = self.keys.read().await?;
         let last = state.record.as_ref().and_then(|record| record.last.as_ref());
         last.inspect(|last| self.metrics.set_last(last));
-        if !is_due(last.map(|last| last.scheduled), scheduled, self.clock.now()) {
+        if !is_forced && !is_due(last.map(|last| last.scheduled), scheduled, self.clock.now()) {
             return Ok(Progress::Done);
         }
         let claim = match self.keys.claim(&state, &self.server).await {
@@ -151,9 +252,10 @@ impl Schedule {
     }
 
     async fn take_and_record(&self, state: &State, name: Name) -> Result<(), Error> {
-        let taken = take::take(&self.settings, &self.store, name, &self.server, self.clock.now()).await;
+        let taken = take::take(&self.settings, &self.store, &self.files, name, &self.server, self.clock.now()).await;
         // Also after a failure, because a lower --snapshot-retention may be the way to make room.
-        let pruned = take::prune(&self.settings, name).await;
+        let is_complete = taken.as_ref().is_ok_and(|taken| taken.files == FileState::Complete);
+        let pruned = retention::prune(&self.settings, name, is_complete, self.clock.now()).await;
         let previous = state.record.as_ref().and_then(|record| record.last.clone());
         let now = self.clock.now();
         let failed = |error: &Error| Failed { time: now, server: self.server.clone(), error: error.to_string() };
@@ -171,6 +273,7 @@ impl Schedule {
         let taken = taken?;
         let Taken { location, bytes, revision, .. } = &taken;
         tracing::info!(bytes, revision, "saved the snapshot {location}");
+        self.report_files(location, &taken.files);
         self.metrics.taken.inc();
         self.metrics.set_last(&taken);
         pruned.unwrap_or_else(|error| self.report(&error));

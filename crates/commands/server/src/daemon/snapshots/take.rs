@@ -1,8 +1,7 @@
-//! Writing one snapshot to the destination, and deleting the expired ones.
+//! Writing one snapshot to the destination.
 
 use std::fs::File;
 use std::io;
-use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -12,17 +11,16 @@ use proto::etcdserverpb::{SnapshotRequest, StatusRequest};
 use tokio::io::AsyncWriteExt;
 use transport::Line;
 
+use super::files::{Files, Snapshot};
 use super::flags::Settings;
 use crate::backup::location::Location;
-use crate::backup::name::{self, Name};
+use crate::backup::name::Name;
 use crate::backup::s3::Bucket;
 use crate::backup::status::Taken;
-use crate::backup::{self, directory, revision};
+use crate::backup::{self, directory};
 
 /// Ends an attempt that hangs, for example on a network file system, so that another server can try.
 const TIMEOUT: Duration = Duration::from_secs(3600);
-/// Left free on the store's disk, in addition to what the store needs to stay without an alarm.
-const MARGIN_BYTES: u64 = 128 << 20;
 
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
@@ -38,34 +36,48 @@ pub enum Error {
         directory.display(), needed.div_ceil(1 << 20), free >> 20, reserved >> 20
     )]
     NoSpace { directory: PathBuf, needed: u64, free: u64, reserved: u64 },
+    #[error("cannot apply the retention to the snapshots' files: {0}")]
+    Retention(#[from] apiserver::file_backup::Error),
     #[error("{0} did not respond within an hour")]
     Timeout(Location),
 }
 
-async fn bounded<T>(settings: &Settings, work: impl Future<Output = Result<T, Error>>) -> Result<T, Error> {
+pub async fn bounded<T>(settings: &Settings, work: impl Future<Output = Result<T, Error>>) -> Result<T, Error> {
     tokio::time::timeout(TIMEOUT, work).await.map_err(|_| Error::Timeout(settings.destination.clone()))?
 }
 
-/// Takes a snapshot of `store`. It gets its name only when it is complete and verified.
+/// Takes a snapshot of `store`. It gets its name only when it is verified, and its files have been copied or have failed.
 pub async fn take(
     settings: &Settings,
     store: &Line,
+    files: &Files,
     name: Name,
     server: &str,
     time: DateTime<Utc>,
 ) -> Result<Taken, Error> {
     let data_dir = &settings.data_dir;
-    let (Saved { bytes, revision }, local) = match &settings.destination {
+    let taken = |saved: Saved, files, local| Taken {
+        scheduled: name.scheduled,
+        time,
+        location: settings.destination.join(name).to_string(),
+        server: server.to_owned(),
+        bytes: saved.bytes,
+        revision: saved.revision,
+        local,
+        files,
+    };
+    match &settings.destination {
         Location::Path(path) => {
-            let written = bounded(settings, async {
+            let begun = bounded(settings, async {
                 backup::mounts::require(path, data_dir).await?;
                 let local = directory::prepare(path).await?;
-                let file = directory::begin(path, name.cluster).await?;
-                let saved = save(store, file.as_file(), path, data_dir).await?;
-                directory::publish(file, path, name).await?;
-                Ok((saved, local))
+                Ok((directory::begin(path, name.cluster).await?, local))
             });
-            written.await?
+            let (file, local) = begun.await?;
+            let saved = bounded(settings, save(store, file.as_file(), path, data_dir)).await?;
+            let copied = files.copy(settings, store, file.as_file(), saved.named(name), time).await;
+            bounded(settings, async { Ok(directory::publish(file, path, name).await?) }).await?;
+            Ok(taken(saved, copied, local))
         }
         Location::S3(url) => {
             let bucket = Bucket::open(url, &settings.s3)?;
@@ -73,13 +85,12 @@ pub async fn take(
             bucket.list(url).await?;
             let file = tempfile::tempfile_in(data_dir).map_err(backup::Error::file("write to", data_dir))?;
             let saved = bounded(settings, save(store, &file, data_dir, data_dir)).await?;
+            let copied = files.copy(settings, store, &file, saved.named(name), time).await;
             // This may take any time while it makes progress.
             bucket.upload(&file, saved.bytes, &url.join(name)).await?;
-            (saved, false)
+            Ok(taken(saved, copied, false))
         }
-    };
-    let location = settings.destination.join(name).to_string();
-    Ok(Taken { scheduled: name.scheduled, time, location, server: server.to_owned(), bytes, revision, local })
+    }
 }
 
 pub async fn exists(settings: &Settings, name: Name) -> Result<bool, Error> {
@@ -93,33 +104,16 @@ pub async fn exists(settings: &Settings, name: Name) -> Result<bool, Error> {
     .await
 }
 
-/// Applies the retention to the cluster of `current`.
-pub async fn prune(settings: &Settings, current: Name) -> Result<(), Error> {
-    bounded(settings, async {
-        let present = settings.destination.list(&settings.s3).await?;
-        let mut own: Vec<Name> = present.into_iter().map(|entry| entry.name).collect();
-        own.retain(|name| name.cluster == current.cluster);
-        let expired = if own.iter().all(|name| *name <= current) {
-            name::expired(own, current, settings.retention)
-        } else {
-            // A clock is or was wrong, so the names do not give the order. What cannot be read is kept.
-            let revisions = revision::read(&settings.destination, own.clone(), &settings.s3).await?;
-            let mut known: Vec<_> = revisions
-                .into_iter()
-                .zip(own)
-                .filter_map(|(read, name)| Some((read.ok()?, name <= current, name)))
-                .collect();
-            known.sort();
-            known.into_iter().rev().skip(settings.retention).map(|(.., name)| name).collect()
-        };
-        Ok(settings.destination.delete(&expired, &settings.s3).await?)
-    })
-    .await
-}
-
+#[derive(Clone, Copy)]
 struct Saved {
     bytes: u64,
     revision: i64,
+}
+
+impl Saved {
+    fn named(self, name: Name) -> Snapshot {
+        Snapshot { name, bytes: self.bytes, revision: self.revision }
+    }
 }
 
 /// Streams a snapshot into `file`, which is in `directory`, and verifies it.
@@ -133,7 +127,7 @@ async fn save(store: &Line, file: &File, directory: &Path, data_dir: &Path) -> R
     while let Some(part) = parts.message().await? {
         if bytes == 0 {
             let needed = part.remaining_bytes + part.blob.len() as u64;
-            let (free, reserved) = space(file, data_dir, quota).map_err(&failed)?;
+            let (free, reserved) = directory::space(file, data_dir, quota).map_err(&failed)?;
             if free < needed.saturating_add(reserved) {
                 return Err(Error::NoSpace { directory: directory.to_owned(), needed, free, reserved });
             }
@@ -147,16 +141,4 @@ async fn save(store: &Line, file: &File, directory: &Path, data_dir: &Path) -> R
     let verified = threads::blocking(move || store::backup::verify(&backup::path_of(&written))).await;
     let info = verified.map_err(|panic| failed(io::Error::other(panic)))??;
     Ok(Saved { bytes, revision: info.revision })
-}
-
-/// The free bytes on the disk of `file`, and how many of them must stay free because the store is on it too.
-fn space(file: &File, data_dir: &Path, quota: i64) -> io::Result<(u64, u64)> {
-    let disk = nix::sys::statvfs::fstatvfs(file)?;
-    let (total, free) = (disk.blocks() * disk.fragment_size(), disk.blocks_available() * disk.fragment_size());
-    if total == 0 {
-        // Some FUSE file systems report no size.
-        return Ok((u64::MAX, 0));
-    }
-    let shares_disk = file.metadata()?.dev() == data_dir.join("store").metadata()?.dev();
-    Ok((free, if shares_disk { store::space_needed(quota, total).0 + MARGIN_BYTES } else { 0 }))
 }
