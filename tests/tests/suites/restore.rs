@@ -73,8 +73,8 @@ fn revisions_rise_and_watchers_list_again() {
         client.kubectl(&["label", "configmap", "settings", "lost=true"]).ok();
         let (stale, lost) = (client.get("configmap", "settings"), revision(&client));
 
-        let warning = restore(&mut members, &file, &[]);
-        assert!(warning.contains("can run again") && warning.contains("--paused"), "{warning}");
+        let warning = restore(&mut members, &file, &["--no-pause"]);
+        assert!(warning.contains("can run again") && warning.contains("without --no-pause"), "{warning}");
         let now = revision(&client);
         assert!(now > lost && now < 1 << 53, "from {lost} to {now}");
         let watch = format!("/apis/batch/v1/jobs?watch=1&resourceVersion={lost}&timeoutSeconds=10");
@@ -132,6 +132,10 @@ fn a_paused_restore_runs_nothing_again_until_it_is_resumed() {
     unstarted["spec"]["template"]["spec"]["containers"][0]["envFrom"] = source;
     client.create_from(&job("done", "true", ""));
     client.create(&unstarted);
+    let mut bare = traced("bare", &short, "", "Never")["spec"]["template"]["spec"].clone();
+    bare["containers"][0]["envFrom"] = json!([{"configMapRef": {"name": "late"}}]);
+    bare["nodeName"] = json!("n1");
+    client.create(&json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "bare"}, "spec": bare}));
     client.create(&traced("payout", &short, &format!(r#"{ttl}, "backoffLimit": 0"#), "Never"));
     client.create(&traced("restarting", &short, ttl, "OnFailure"));
     client.create(&traced("held", &short, r#""suspend": true"#, "Never"));
@@ -148,6 +152,8 @@ fn a_paused_restore_runs_nothing_again_until_it_is_resumed() {
     fs::remove_file(short.join("hold")).unwrap();
     client.kubectl(&["create", "configmap", "late"]).ok();
     client.wait_for_job("unstarted", "Complete", seconds(60));
+    client.wait_for_pod("bare", "Succeeded");
+    client.delete("pod", "bare");
     eventually(seconds(60), || match client.list("pods", "job-name in (payout,restarting)") {
         pods if pods.is_empty() && runs(&short).contains("tick") => Ok(()),
         pods => Err(format!("{} Pods; runs: {}", pods.len(), runs(&short))),
@@ -155,7 +161,7 @@ fn a_paused_restore_runs_nothing_again_until_it_is_resumed() {
     client.kubectl(&["delete", "cronjob", "tick", "--cascade=foreground"]).ok();
     let before = runs(&short);
 
-    let told = restore(&mut members, &file, &["--paused"]);
+    let told = restore(&mut members, &file, &[]);
     for words in ["can run again", "raftsman job resume --restored", "raftsman cron resume --restored"] {
         assert!(told.contains(words), "{told}");
     }
@@ -179,6 +185,7 @@ fn a_paused_restore_runs_nothing_again_until_it_is_resumed() {
     let payout = client.get("job", "payout");
     assert!(payout["status"]["failed"].is_null(), "a lost result is no failure: {payout}");
     assert_eq!(client.list("pods", "job-name=unstarted"), Vec::<Value>::new());
+    assert_eq!(client.get("pod", "bare")["spec"]["schedulingGates"], json!([{"name": PAUSED}]));
 
     for noun in ["job", "cron"] {
         let mut resume = Command::new(binary("raftsman"));
@@ -188,6 +195,7 @@ fn a_paused_restore_runs_nothing_again_until_it_is_resumed() {
     for name in ["unstarted", "week"] {
         assert!(client.wait_for_job(name, "Complete", seconds(60))["status"]["failed"].is_null(), "{name}");
     }
+    client.wait_for_pod("bare", "Succeeded");
     assert_eq!(runs(&long), "week\n", "a running Pod outlives the pause");
     assert_eq!(state("cronjob", "tick"), json!([false, null, 3]));
     assert_eq!([state("job", "held"), state("cronjob", "off")], [json!([true, null, 1]), json!([true, null, 1])]);

@@ -19,6 +19,7 @@ impl Site {
         fs::remove_dir_all(self.members.data_dir(0)).unwrap();
         let mut restore = Command::new(binary("raftsman"));
         restore.args(["snapshot", "restore", "--name", "a", "--initial-cluster", &self.members.initial_cluster([0])]);
+        restore.arg("--no-pause");
         Ran::run(restore.arg(self.path("backup")).arg("--data-dir").arg(self.members.data_dir(0))).ok();
         self.members.restart(0);
     }

@@ -155,7 +155,7 @@ impl Cluster {
         command
             .args(["snapshot", "restore", &self.snapshot(), "--name", "a", "--data-dir"])
             .arg(self.members.data_dir(0));
-        command.args(["--initial-cluster", &self.members.initial_cluster([0])]).args(paused.then_some("--paused"));
+        command.args(["--initial-cluster", &self.members.initial_cluster([0])]).args((!paused).then_some("--no-pause"));
         Ran::run(&mut command).ok();
         self.members.restart(0);
     }

@@ -149,13 +149,35 @@ fn a_snapshot_is_restored() {
             let verified = Ran::run(&mut raftsman(&["snapshot", "verify", text(file)])).ok();
             assert!(verified.contains(" dev "), "{verified}");
             let data = dir.path().join(name);
-            Ran::run(&mut raftsman(&["snapshot", "restore", text(file), "--name=dev", "--data-dir", text(&data)])).ok();
+            let restore = ["snapshot", "restore", text(file), "--name=dev", "--no-pause", "--data-dir", text(&data)];
+            Ran::run(&mut raftsman(&restore)).ok();
             let (_daemon, client) = dev(dir.path(), &data);
             assert_objects(&client, &expected["objects"]);
             if file == &salvaged {
                 assert_objects(&client, &expected["last"]);
             }
         }
+    }
+}
+
+#[test]
+fn an_old_snapshot_is_restored_paused_and_a_new_save_adds_its_files() {
+    let _turn = LIGHT.take();
+    let release = RELEASES.last().unwrap();
+    let dir = tempfile::tempdir().unwrap();
+    let old = dir.path().join("old");
+    let salvaged = dir.path().join("salvaged.snapshot");
+    unpack(release, "dev.tar.gz", &old);
+    Ran::run(&mut raftsman(&["snapshot", "save", text(&salvaged), "--data-dir", text(&old)])).ok();
+    let saved = fixture(release, "dev.snapshot");
+    let verified = Ran::run(&mut raftsman(&["snapshot", "verify", text(&saved)]));
+    assert_has(&verified.stderr, &["is incomplete", "CronJob report", "releases before 0.6.0 saved no files"]);
+    for (name, file, is_complete) in [("saved", &saved, false), ("salvaged", &salvaged, true)] {
+        let data = dir.path().join(name);
+        let restore = ["snapshot", "restore", text(file), "--name=dev", "-o=json", "--data-dir", text(&data)];
+        let report: Value = serde_json::from_str(&Ran::run(&mut raftsman(&restore)).ok()).unwrap();
+        assert_eq!(report["paused"], true);
+        assert_eq!(report["files"]["complete"], is_complete, "{report}");
     }
 }
 

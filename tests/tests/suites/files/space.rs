@@ -165,7 +165,7 @@ fn the_last_copy_is_not_removed_and_a_new_server_stores_chunks_once() {
     run(&save, ["--pki-dir", text(&data.join("pki"))]).ok();
     let restore =
         run(&format!("snapshot restore {} --without-recovery-key", text(&snapshot)), ["--data-dir", text(&restored)]);
-    assert_has(&restore.stderr, &["lists 3 upload(s)", "restored/files/"]);
+    assert_has(&restore.stderr, &["3 other(s) are neither in the backup nor in", "restored/files"]);
 
     until_ok(|| run("member remove c", store));
     until_ok(|| run("member remove a --force", api));

@@ -110,7 +110,7 @@ fn the_order_survives_a_restore() {
     members.kill(0);
     std::fs::remove_dir_all(members.data_dir(0).join("store")).unwrap();
     let mut restore = Command::new(binary("raftsman"));
-    restore.args(["snapshot", "restore", "--name", "a"]).arg(&file);
+    restore.args(["snapshot", "restore", "--no-pause", "--name", "a"]).arg(&file);
     Ran::run(restore.arg("--data-dir").arg(members.data_dir(0))).ok();
     members.restart(0);
     admin.create(&job("a", "full"));

@@ -71,7 +71,11 @@ pub fn upgrade(cluster: &Cluster) -> Result<(), Stuck> {
 pub fn restore(cluster: &Cluster, observer: &Observer, age: Duration, rng: &mut Dice) -> Result<(), Stuck> {
     let _operator = exclusive();
     let (file, taken) = (cluster.root.join("backup.snap").display().to_string(), sim::now());
-    cluster.operate(&[], |via| format!("snapshot save {file} {}", cluster.store_flags(via)))?;
+    cluster.operate(&[], |via| {
+        // An attempt that could not copy the files has left its snapshot.
+        std::fs::remove_file(&file).ok();
+        format!("snapshot save {file} {}", cluster.store_flags(via))
+    })?;
     sleep(age);
     cluster.members().into_iter().for_each(|index| cluster.retire(index));
     observer.before_restore();
@@ -83,7 +87,7 @@ pub fn restore(cluster: &Cluster, observer: &Observer, age: Duration, rng: &mut 
     std::fs::remove_dir_all(server.data_dir.join("store")).expect("a member has a store");
     cluster.host(0).machine().sync_disk();
     let peers = if is_managed { String::new() } else { cluster.initial_cluster(&[0]) };
-    let paused = if is_managed { pick(rng, &["", "--paused"]) } else { "" };
+    let paused = if is_managed { pick(rng, &["--no-pause", "--paused"]) } else { "--no-pause" };
     let (name, data_dir) = (server.name, server.data_dir.display());
     raftsman(&format!("snapshot restore {file} --name {name} --data-dir {data_dir} {peers} {paused}")).ok();
     cluster.record("restore", &[0], &format!("from {:.3} s {paused}", taken.as_secs_f64()));
@@ -92,7 +96,7 @@ pub fn restore(cluster: &Cluster, observer: &Observer, age: Duration, rng: &mut 
     observer.after_restore();
     cluster.wait_ready(0)?;
     (1..cluster.settings.servers).try_for_each(|_| add_member(cluster, rng))?;
-    if !paused.is_empty() {
+    if paused == "--paused" {
         sleep(rng.millis(3_000..10_000));
         for noun in ["job", "cron"] {
             cluster.operate(&[], |via| format!("{noun} resume --restored {}", cluster.api_flags(via)))?;
