@@ -102,6 +102,7 @@ pub async fn list(args: ListArgs) -> Result<(), Failure> {
                     "id": item.id, "type": item.r#type, "name": item.name, "bytes": item.bytes, "lost": item.lost,
                     "time": api::time::opt(&item.time).map(api::time::rfc3339),
                     "createdBy": item.created_by, "usedBy": item.used_by, "releasedBytes": item.released_bytes,
+                    "orphaned": item.orphaned,
                 })
             };
             let items: Vec<_> = items.iter().map(value).collect();
@@ -122,8 +123,9 @@ fn table(items: &[StoredFiles], is_wide: bool) -> Table {
     let mut table = Table::new(&["ID", "TYPE", "NAME", "SIZE", "AGE", "USED BY"]);
     for item in items {
         let id = if !is_wide && api::files::is_digest(&item.id) { &item.id[..SHORT_DIGEST] } else { &item.id };
-        let released = if item.released_bytes > 0 { ",Released" } else { "" };
-        let kind = format!("{}{released}{}", item.r#type, if item.lost { ",Lost" } else { "" });
+        let marks = [(item.released_bytes > 0, ",Released"), (item.orphaned, ",Orphaned"), (item.lost, ",Lost")];
+        let marks: String = marks.into_iter().filter_map(|(holds, mark)| holds.then_some(mark)).collect();
+        let kind = format!("{}{marks}", item.r#type);
         let age = api::time::opt(&item.time).map(|time| api::duration::human(Utc::now() - time)).unwrap_or_default();
         table.row([id, &kind, &item.name, &size(item.bytes), &age, &item.used_by].map(or_none));
     }

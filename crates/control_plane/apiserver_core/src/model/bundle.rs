@@ -87,6 +87,9 @@ pub struct Bundle {
     /// One of a Job's results has it, once the history no longer has the Job.
     #[serde(skip_serializing_if = "is_default")]
     pub outcome: Option<Outcome>,
+    /// A restore had forgotten it.
+    #[serde(skip_serializing_if = "is_default")]
+    pub orphaned: bool,
 }
 
 /// How the latest attempt of a Job has ended.

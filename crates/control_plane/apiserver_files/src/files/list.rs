@@ -86,6 +86,7 @@ fn stored_files(group: &[Record<Bundle>], uses: &Uses) -> StoredFiles {
         time: time_of(value),
         used_by: uses.users.get(id.group).map(|user| user.name.clone()).unwrap_or_default(),
         lost: group.iter().any(|record| record.value.lost),
+        orphaned: group.iter().all(|record| record.value.orphaned) && !uses.users.contains_key(id.group),
         released_bytes: group.iter().filter(|record| record.value.released).map(|record| record.value.bytes).sum(),
     }
 }

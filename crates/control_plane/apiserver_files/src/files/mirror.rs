@@ -36,6 +36,8 @@ struct Mirror<'a> {
     /// When a directory last could not be copied. The others go first.
     failed: BTreeMap<String, Instant>,
     next_scan: Instant,
+    /// It has looked for what a restore has forgotten.
+    has_recovered: bool,
 }
 
 pub(super) async fn run(files: &Files, objects: &Objects) {
@@ -49,6 +51,7 @@ pub(super) async fn run(files: &Files, objects: &Objects) {
         orphans: BTreeMap::new(),
         failed: BTreeMap::new(),
         next_scan: Instant::now(),
+        has_recovered: false,
     };
     files.started().await;
     let caches = &files.handles.caches;
@@ -72,8 +75,9 @@ impl Mirror<'_> {
     /// Returns whether all is done.
     async fn pass(&mut self) -> Result<bool, StatusError> {
         let (caches, now) = (&self.files.handles.caches, Instant::now());
-        if !*self.files.is_recovered.borrow() {
-            Box::pin(self.files.recover_checkpoints(self.objects)).await?;
+        if !self.has_recovered {
+            Box::pin(self.files.recover_forgotten(self.objects)).await?;
+            self.has_recovered = true;
         }
         if now >= self.next_scan {
             for directory in self.objects.directories().await? {

@@ -22,6 +22,7 @@ mod metrics;
 mod mirror;
 mod objects;
 mod old;
+mod orphans;
 mod outcomes;
 mod outdated;
 mod read;

@@ -1,19 +1,23 @@
-//! Gives records back to the checkpoints that were stored after a restored snapshot.
+//! Gives records back to the bundles that were stored after a restored snapshot.
 //!
 //! A task keeps only its latest checkpoints, so those that the snapshot knows may be gone. The directory of each checkpoint
-//! therefore has a copy of its record, and a server reads those of unknown directories when it starts.
+//! therefore has a copy of its record, and a server reads those of unknown directories when it starts. Other bundles
+//! become [orphans](super::orphans).
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 use api::status::{self, StatusError};
-use apiserver_core::model::bundle::{Bundle, PREFIX, State, split_key};
+use apiserver_core::model::bundle::{Bundle, PREFIX, State};
 use apiserver_core::storage::records::{self, Record, Transaction};
+use futures::{StreamExt, TryStreamExt, stream};
 use serde::{Deserialize, Serialize};
 
-use super::objects::Objects;
+use super::objects::{INDEX, Objects, REQUESTS_AT_ONCE};
+use super::orphans;
 use super::replica::Copied;
 use super::service::{Files, namespaces};
+use crate::blobs::store::IDENTIFYING_NAMESPACE;
 
 const DESCRIPTION: &str = "record";
 /// How long a request waits for the recovery, before its caller has to try again.
@@ -22,9 +26,12 @@ const WAIT: Duration = Duration::from_secs(10);
 const RESTORED_REVISION_MIN: i64 = 1 << 40;
 
 #[derive(Serialize, Deserialize)]
-struct Description {
-    key: String,
-    bundle: Bundle,
+pub(super) struct Description {
+    pub key: String,
+    pub bundle: Bundle,
+    /// It was made up for a directory that has none.
+    #[serde(skip)]
+    pub is_anonymous: bool,
 }
 
 /// Whether the store has been restored since the bundle was sealed. A restore raises the revision to the time in microseconds,
@@ -47,10 +54,13 @@ impl Objects {
         }
     }
 
-    async fn description(&self, directory: &str) -> Result<Option<Description>, StatusError> {
+    async fn description(&self, directory: &str, now: i64) -> Result<Option<Description>, StatusError> {
         let data = self.get_own(directory, DESCRIPTION).await?;
         let found = data.and_then(|data| serde_json::from_slice::<Description>(&data).ok());
-        Ok(found.filter(|description| description.bundle.directory == directory))
+        if let Some(found) = found.filter(|description| description.bundle.directory == directory) {
+            return Ok(Some(found));
+        }
+        Ok(self.get_own(directory, INDEX).await?.and_then(|index| orphans::describe(directory, &index, now)))
     }
 
     async fn put_description(&self, record: &Record<Bundle>) -> Result<(), StatusError> {
@@ -58,7 +68,7 @@ impl Objects {
         if value.checkpoint.is_none() || self.get_own(&value.directory, DESCRIPTION).await?.is_some() {
             return Ok(());
         }
-        let description = Description { key: key.clone(), bundle: value.clone() };
+        let description = Description { key: key.clone(), bundle: value.clone(), is_anonymous: false };
         self.put(&value.directory, DESCRIPTION, serde_json::to_vec(&description).map_err(status::internal_error)?).await
     }
 }
@@ -77,7 +87,7 @@ impl Files {
         Err(status::service_unavailable("this server is still looking for checkpoints after a restore; try again"))
     }
 
-    pub(super) async fn recover_checkpoints(&self, objects: &Objects) -> Result<(), StatusError> {
+    pub(super) async fn recover_forgotten(&self, objects: &Objects) -> Result<(), StatusError> {
         let caches = &self.handles.caches;
         caches.consistent().await?;
         if caches.revision() >= RESTORED_REVISION_MIN {
@@ -85,15 +95,28 @@ impl Files {
             let records = threads::in_place(|| records::list::<Bundle>(caches, PREFIX));
             let sealed = records.iter().filter(|record| record.value.state != State::Open);
             let known = BTreeSet::from_iter(sealed.map(|record| &record.value.directory));
-            let (mut found, mut recovered) = (Vec::new(), Vec::new());
-            for directory in directories.iter().filter(|directory| !known.contains(directory)) {
-                found.extend(objects.description(directory).await?);
-            }
+            let begun: BTreeSet<&String> = records.iter().map(|record| &record.value.directory).collect();
+            let unknown: Vec<String> = directories.into_iter().filter(|directory| !known.contains(directory)).collect();
+            let read = |directory: String| async move { objects.description(&directory, self.now()).await };
+            let found: Vec<_> =
+                stream::iter(unknown).map(read).buffer_unordered(REQUESTS_AT_ONCE).try_collect().await?;
+            let mut found: Vec<Description> = found.into_iter().flatten().collect();
+            found.retain(|found| match found.is_anonymous {
+                true => !begun.contains(&found.bundle.directory),
+                false => found.key.starts_with(PREFIX) && is_restored_since(&found.bundle, caches.revision()),
+            });
             found.sort_by_key(|description| stored_order(&description.bundle));
-            for description in found {
+            let (checkpoints, others): (Vec<_>, Vec<_>) =
+                found.into_iter().partition(|description| description.bundle.checkpoint.is_some());
+            let mut recovered = Vec::new();
+            for description in checkpoints {
                 recovered.extend(self.recover(objects, description).await?);
             }
-            // Only now, because a checkpoint in a bucket may link the chunks of one that it replaces.
+            // Tasks do not wait for the rest.
+            self.is_recovered.send_replace(true);
+            let adoptions = stream::iter(others).map(|description| self.recover(objects, description));
+            adoptions.buffer_unordered(REQUESTS_AT_ONCE).try_collect::<Vec<_>>().await?;
+            // Only now, because a bundle in a bucket may link the chunks of a checkpoint that is replaced.
             for key in recovered {
                 self.erase_surplus(&key).await?;
             }
@@ -104,15 +127,13 @@ impl Files {
 
     /// Returns the key of the new record.
     async fn recover(&self, objects: &Objects, description: Description) -> Result<Option<String>, StatusError> {
-        let Description { key, bundle } = description;
+        let fallback = self.namespace(IDENTIFYING_NAMESPACE)?;
+        let (key, value) = orphans::adopt(description, &namespaces(&self.handles), &fallback);
         let old = records::get::<Bundle>(&self.handles.caches, &key)?;
-        let is_forgotten = is_restored_since(&bundle, self.handles.caches.revision())
-            && old.as_ref().is_none_or(|old| old.value.state == State::Open)
-            && namespaces(&self.handles).iter().any(|namespace| namespace.uid == split_key(&key).0);
-        if !is_forgotten || bundle.checkpoint.is_none() || !key.starts_with(PREFIX) {
+        if old.as_ref().is_some_and(|old| old.value.is_readable()) {
             return Ok(None);
         }
-        let value = Bundle { copies: Vec::new(), ..bundle };
+        let value = Bundle { has_links: !objects.links(&value.directory).await?.is_empty(), ..value };
         let record = Record { key, value, revision: old.map_or(0, |old| old.revision) };
         // A server that cannot be asked must not hold up the others. It finds its own copy when it starts.
         match self.copy(objects, &record, None, None).await {
@@ -122,11 +143,8 @@ impl Files {
         }
         let write = Transaction::default().require(&record.key, record.revision).put(&record.key, &record.value);
         self.handles.records().commit(write).await?;
-        tracing::info!(
-            job = record.value.name,
-            pod = record.value.pod,
-            "found a checkpoint that a restore had forgotten"
-        );
+        let what = if record.value.checkpoint.is_some() { "a checkpoint" } else { "files" };
+        tracing::info!(job = record.value.name, pod = record.value.pod, "found {what} that a restore had forgotten");
         Ok(Some(record.key))
     }
 }

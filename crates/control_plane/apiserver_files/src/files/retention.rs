@@ -147,7 +147,10 @@ pub(super) fn expire<'a>(
             for record in task {
                 let action = match record.value.state {
                     State::Open => (now - record.value.time > OPEN_TIME).then_some(Action::Delete),
-                    _ if id.is_upload() => of_upload(&record.value, is_used, unused_time, now),
+                    _ if id.is_upload() && !record.value.orphaned => {
+                        of_upload(&record.value, is_used, unused_time, now)
+                    }
+                    _ if id.is_upload() && is_used => of_upload(&record.value, is_used, unused_time, now),
                     _ if may_be_counted(record, uses) || (!is_expired && is_unfinished(record, &kept)) => None,
                     _ => (is_expired || position(record, &kept).is_none()).then_some(Action::Delete),
                 };
@@ -179,7 +182,10 @@ pub(super) fn expendable<'a>(
     for group in groups(records) {
         let unmatched = Unmatched::among(group);
         let is_input = uses.dependents.need(group);
-        let is_old = Kind::of(&group[0]) != Kind::Upload
+        // Nobody may have seen yet that they exist.
+        let is_orphan = group.iter().all(|record| record.value.orphaned)
+            && !uses.users.contains_key(Id::of_key(&group[0].key).group);
+        let is_old = (Kind::of(&group[0]) != Kind::Upload || is_orphan)
             && !is_input
             && is_idle(group, uses, retention.unwrap_or(GUARANTEED_TIME), now);
         let mut falls_back = false;
@@ -205,7 +211,9 @@ pub(super) fn expendable<'a>(
             };
             for record in task {
                 let by_age = (is_old && !may_be_counted(record, uses)).then_some(Rank::Old);
-                found.extend(rank_of(record).into_iter().chain(by_age).min().map(|rank| (rank, record)));
+                found.extend(
+                    rank_of(record).filter(|_| !is_orphan).into_iter().chain(by_age).min().map(|rank| (rank, record)),
+                );
             }
         }
     }

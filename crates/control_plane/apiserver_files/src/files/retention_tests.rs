@@ -99,6 +99,18 @@ fn age_alone_deletes_no_result_and_only_old_ones_that_nothing_needs_give_way() {
     assert_eq!(expendable(&records, &uses, Some(365 * DAY), NOW), [(Rank::Partial, &records[3])]);
 }
 
+#[test]
+fn an_orphan_stays_like_a_result() {
+    let orphan = |id: &str, days: i64| {
+        let mut record = stored(id, State::Sealed, days, Some(days));
+        record.value.orphaned = true;
+        record
+    };
+    let records = [orphan("old", 31), orphan("orphan-job/0/failed", 9), orphan("upload", 9)];
+    assert_eq!(expire(&records, &uses(), None, NOW), []);
+    assert_eq!(expendable(&records, &uses(), None, NOW), [(Rank::Old, &records[0])]);
+}
+
 fn pods(records: Vec<&Stored>) -> String {
     records.iter().filter_map(|record| Id::of_key(&record.key).pod_uid).collect()
 }

@@ -11,10 +11,11 @@ use apiserver_core::model::context::RequestContext;
 use apiserver_core::model::keys::FILE_STORES;
 use apiserver_core::storage::records::{Record, Transaction, Update};
 use bundle::chunk;
-use prost::Message;
 use proto::raftsman_v1::{BeginBundleRequest, BundleIndex, BundleProgress, BundleRef, CheckpointOrigin};
 
 use super::objects::{INDEX, Objects};
+use super::orphans;
+use super::recovery::Description;
 use super::replica::{chunk_at, object_name};
 use super::service::{Files, Namespace, SUBJECT};
 use super::sharing::Sharing;
@@ -153,7 +154,10 @@ impl Files {
         }
         let bundle = Box::pin(self.reserve(&namespace, &id, new, &index)).await?;
         if objects.get(&bundle.directory, INDEX).await?.is_none() {
-            self.or_elsewhere(objects.put(&bundle.directory, INDEX, index.encode_to_vec()).await).await?;
+            let description =
+                Description { key: key(&namespace.uid, &id), bundle: bundle.clone(), is_anonymous: false };
+            self.or_elsewhere(objects.put(&bundle.directory, INDEX, orphans::labelled(&index, &description)).await)
+                .await?;
         }
         let missing = self.missing(&namespace.uid, &bundle, &index).await?.ok_or_else(begin_again)?;
         Ok(progress(&id, missing.into_values(), false))
