@@ -28,7 +28,7 @@ pub use apiserver_core::storage::job_record;
 pub use apiserver_files::blobs;
 pub use apiserver_files::files::backup as file_backup;
 pub use apiserver_files::files::{Copies, free_space_floor, require_other_copies};
-pub use apiserver_files::log_archive::handover as log_handover;
+pub use apiserver_files::log_archive::{LogCopies, handover as log_handover};
 pub use frontends::connection::Inside;
 pub use frontends::{console, fairness};
 pub use server::{Config, Error, Ready, TlsFiles, run};

@@ -18,10 +18,11 @@ pub struct LogArchiveFlags {
     /// log-archive in --data-dir; off for `apiserver`]
     #[arg(long, value_name = "DIR|URL", env = "RAFTSMAN_LOG_ARCHIVE")]
     log_archive: Option<PathBuf>,
-    /// How long archived logs are kept, from 1s to 3650d
-    #[arg(long, value_name = "DURATION", env = "RAFTSMAN_LOG_ARCHIVE_RETENTION", default_value = "30d")]
+    /// Delete archived logs at this age, from 1s to 3650d. Set the same on every server [default: keep them while their Job or
+    /// its record exists and their space is not needed]
+    #[arg(long, value_name = "DURATION", env = "RAFTSMAN_LOG_ARCHIVE_RETENTION")]
     #[arg(value_parser = |text: &str| blobs::retention(text, "--log-archive off to keep no logs"))]
-    log_archive_retention: Duration,
+    log_archive_retention: Option<Duration>,
     /// Size of this server's log archive directory, or of the bucket prefix, at which the oldest logs are deleted; at least 64Ki
     #[arg(long, value_name = "SIZE", env = "RAFTSMAN_LOG_ARCHIVE_MAX_SIZE", default_value = "10Gi")]
     #[arg(value_parser = max_size)]

@@ -40,7 +40,8 @@ pub fn of_apiserver(config: &apiserver::Config) -> SharedSettings {
     }
     if let Some(backend) = &config.log_archive.backend {
         all.insert("--log-archive", describe(backend));
-        all.insert("--log-archive-retention", duration::format(config.log_archive.max_age));
+        all.insert("--log-archive-retention", retention(config.log_archive.max_age));
+        all.insert("the use of --log-archive-retention", usage(config.log_archive.max_age));
         if matches!(backend, Backend::Bucket(_)) {
             all.insert("--log-archive-max-size", config.log_archive.max_bytes.to_string());
         }

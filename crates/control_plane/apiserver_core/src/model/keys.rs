@@ -37,6 +37,8 @@ pub const LOG_ARCHIVES: &str = "/registry/raftsman.io/log-archives/";
 pub const FILE_STORES: &str = "/registry/raftsman.io/file-stores/";
 /// Whether each log archive has logs, and the state of their handover to other servers.
 pub const LOG_HANDOVERS: &str = "/registry/raftsman.io/log-handovers/";
+/// Whether the logs of each log archive have their second copies.
+pub const LOG_COPIES: &str = "/registry/raftsman.io/log-copies/";
 /// A Pod that is not retired because the archive lacks its log.
 pub const MISSING_LOG: &str = "/registry/raftsman.io/missing-log";
 

@@ -55,7 +55,7 @@ pub type PeerError = Box<dyn std::error::Error + Send + Sync>;
 /// Calls `LogPeerService` and `FilePeerService` on other servers.
 pub trait Peers: Debug + Send + Sync {
     fn list(&self, url: &str, request: PeerLogListRequest) -> BoxFuture<'_, Result<PeerLogListResponse, PeerError>>;
-    /// The positions of the runs that that server stores.
+    /// The positions of the runs or objects that that server stores.
     fn check(&self, url: &str, request: PeerLogCheckRequest) -> BoxFuture<'_, Result<Vec<u32>, PeerError>>;
     /// `None`: that server does not store the run. Fails if the connection stalls, and has no other time limit.
     fn fetch(&self, url: &str, request: PeerLogFetchRequest) -> BoxFuture<'_, Result<Option<Vec<u8>>, PeerError>>;

@@ -17,6 +17,10 @@ use super::store::{FAILURE_LOG_INTERVAL, Store};
 
 const INTERVAL: Duration = Duration::from_secs(2);
 const RENEW_SECONDS: i64 = 3600;
+/// Without a retention, how long a server is awaited that is no member, and so cannot be removed.
+const ABSENCE_MAX: Duration = Duration::from_secs(30 * 24 * 3600);
+/// The same for a member. Servers of 0.5.0 need a time.
+const FOR_EVER: Duration = Duration::from_secs(100 * 365 * 24 * 3600);
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Holder {
@@ -27,7 +31,7 @@ pub struct Holder {
     #[serde(default)]
     pub bucket: bool,
     pub member: bool,
-    /// The Unix time after which all its data has expired, unless it renews this.
+    /// The Unix time after which its data has expired or is given up, unless it renews this.
     expires: i64,
     /// The Unix time from which blobs have been stored there. 0 if an older server advertised it first.
     #[serde(default)]
@@ -89,7 +93,8 @@ async fn maintain(
     if let Some(store) = store {
         let location = store.id().await.map_err(status::internal_error)?.to_owned();
         let key = own_key.insert(key(prefix, &config.name, &location));
-        let expires = now.saturating_add_unsigned(config.max_age.as_secs()) + RENEW_SECONDS;
+        let lifetime = config.max_age.unwrap_or(if config.is_member { FOR_EVER } else { ABSENCE_MAX });
+        let expires = now.saturating_add_unsigned(lifetime.as_secs()) + RENEW_SECONDS;
         // A bucket outlives the servers that share it.
         let sharing = stored.iter().filter(|record| record.value.location == location);
         let since = sharing.map(|record| record.value.since).min().unwrap_or(now);
@@ -107,7 +112,7 @@ async fn maintain(
             record.key == *key
                 && (&record.value.url, record.value.bucket) == (&own.url, own.bucket)
                 && record.value.cluster_since == own.cluster_since
-                && record.value.expires > expires - RENEW_SECONDS
+                && record.value.expires.abs_diff(expires) < RENEW_SECONDS.unsigned_abs()
         };
         if !stored.iter().any(is_current) {
             handles.records().commit(Transaction::default().put(key, &own)).await?;

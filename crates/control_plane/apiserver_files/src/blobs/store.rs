@@ -114,6 +114,20 @@ impl Store {
         Ok(self.bounded(self.id.get_or_try_init(|| blocking(find))).await??)
     }
 
+    /// Gives a directory that was emptied while the server ran its ID again. Returns whether that was needed.
+    pub async fn restore_id(&self) -> Result<bool, Error> {
+        let Some(dir) = self.directory().map(Path::to_owned) else { return Ok(false) };
+        let id = self.id().await?.to_owned();
+        let restore = move || {
+            if fs::exists(dir.join(ID_FILE))? {
+                return Ok(false);
+            }
+            create_directory(&dir)?;
+            write_id(&dir, &id).map(|()| true)
+        };
+        Ok(self.bounded(blocking(restore)).await??)
+    }
+
     pub async fn client(&self) -> Result<Arc<dyn ObjectStore>, Error> {
         self.bounded(self.open()).await?
     }
@@ -237,17 +251,21 @@ fn open_directory(dir: PathBuf) -> io::Result<Arc<dyn ObjectStore>> {
 
 fn directory_id(dir: &Path) -> io::Result<String> {
     create_directory(dir)?;
-    let path = dir.join(ID_FILE);
-    if let Some(id) = fs::read_to_string(&path).ok().filter(|id| api::names::dns_label(id).is_empty()) {
+    if let Some(id) = fs::read_to_string(dir.join(ID_FILE)).ok().filter(|id| api::names::dns_label(id).is_empty()) {
         return Ok(id);
     }
     let id = uuid::Uuid::new_v4().to_string();
+    write_id(dir, &id)?;
+    Ok(id)
+}
+
+fn write_id(dir: &Path, id: &str) -> io::Result<()> {
+    let path = dir.join(ID_FILE);
     let write = || {
-        fs::write(&path, &id)?;
+        fs::write(&path, id)?;
         [path.as_path(), dir].into_iter().try_for_each(|path| fs::File::open(path)?.sync_all())
     };
-    write().map_err(|error| io::Error::new(error.kind(), format!("{}: {error}", path.display())))?;
-    Ok(id)
+    write().map_err(|error| io::Error::new(error.kind(), format!("{}: {error}", path.display())))
 }
 
 #[cfg(test)]

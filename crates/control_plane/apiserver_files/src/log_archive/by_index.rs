@@ -53,7 +53,7 @@ impl LogArchive {
                 request.after = request.after.max(name::index(Some(next)));
             }
             let mut end: Option<String> = None;
-            for page in self.list_stored(&request).await {
+            for page in self.list_stored(job, &request).await {
                 read += page.runs.len();
                 found.runs.extend(page.runs);
                 found.warnings.extend(page.warnings);

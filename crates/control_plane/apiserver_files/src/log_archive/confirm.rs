@@ -17,6 +17,7 @@ use proto::core_v1::Pod;
 use proto::raftsman_v1::{LogRun, PeerLogCheckRequest, PeerLogFetchRequest};
 use tokio::time::{Instant, sleep, timeout};
 
+use super::expiry;
 use super::list::runs_of;
 use super::sources::{LogArchive, NAME};
 use super::store::READS_AT_ONCE;
@@ -42,8 +43,9 @@ impl LogArchive {
         let (mut uids, mut runs) = (Vec::new(), Vec::new());
         for pod in keys.iter().filter_map(|key| cache.get(key)?.decode().downcast::<Pod>()) {
             let Some(namespace_uid) = self.handles.namespace_uid(pod.namespace()) else { continue };
-            let select = |run| PeerLogFetchRequest { namespace_uid: namespace_uid.clone(), run: Some(run) };
-            runs.extend(required_runs(&pod, self.config.max_age, now).into_iter().map(select));
+            let select =
+                |run| PeerLogFetchRequest { namespace_uid: namespace_uid.clone(), run: Some(run), key: String::new() };
+            runs.extend(required_runs(&pod, expiry::age(&self.config), now).into_iter().map(select));
             uids.push(pod.uid().to_owned());
         }
         let checks = future::join_all(runs.chunks(BATCH_MAX).map(|runs| self.check_stored(runs))).await;
@@ -91,7 +93,10 @@ impl LogArchive {
         let mut holders = holders.to_vec();
         holders.retain(|holder| !self.unreachable.lock().contains_key(&holder.url));
         holders::ask(&self.config, NAME, &holders, |peers, url| {
-            let check = timeout(PEER_TIMEOUT, peers.check(url, PeerLogCheckRequest { runs: runs.to_vec() }));
+            let check = timeout(
+                PEER_TIMEOUT,
+                peers.check(url, PeerLogCheckRequest { runs: runs.to_vec(), objects: Vec::new() }),
+            );
             Box::pin(async move {
                 let stored = check.await.unwrap_or_else(|elapsed| Err(elapsed.into()));
                 if stored.is_err() {
@@ -111,7 +116,7 @@ pub(super) fn require_batch_size(count: usize) -> Result<(), StatusError> {
     Ok(())
 }
 
-/// The runs whose logs the Pod's node has, and that are not yet due to expire.
+/// The runs whose logs the Pod's node has, and that are not yet old. A Pod whose log the archive lacks must not stay for ever.
 fn required_runs(pod: &Pod, max_age: Duration, now: time::Instant) -> Vec<LogRun> {
     let mut runs = if log_run::is_simulated_without_log(pod) { Vec::new() } else { runs_of(pod) };
     runs.retain(|run| {

@@ -61,7 +61,7 @@ impl LogArchive {
         let is_on_node = !filter.pod.is_empty() && !live.is_empty() && live.iter().all(|run| run.run < 2);
         page.add(live);
         if !is_on_node {
-            self.add_stored(&mut page).await;
+            self.add_stored(job, &mut page).await;
             if self.may_have_deleted_pods(job, pods.len()) && !page.covers(job, &pods) {
                 self.add_pending(job, &pods, &mut page).await;
             }
@@ -95,8 +95,8 @@ impl LogArchive {
         decoded.filter(|pod| pod.controller().is_some_and(|owner| owner.uid == job.uid())).collect()
     }
 
-    async fn add_stored(&self, page: &mut Page<'_>) {
-        for stored in self.list_stored(page.request).await {
+    async fn add_stored(&self, job: &Job, page: &mut Page<'_>) {
+        for stored in self.list_stored(job, page.request).await {
             page.add(stored.runs.into_iter().map(|run| LogRun { archived: true, ..run }));
             page.end_at(stored.last);
             page.warnings.extend(stored.warnings);
@@ -129,7 +129,7 @@ impl LogArchive {
         page.add(runs);
         // A run may have moved from its node to the archive in between. A source that has failed is not awaited twice.
         if page.warnings.is_empty() {
-            self.add_stored(page).await;
+            self.add_stored(job, page).await;
         }
         if let Some(first) = silent.first().filter(|_| page.pods(pods) < pods_started(job)) {
             let count = silent.len();

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!  agent ──upload──▶ store (a directory of this server, or a bucket) ◀── retention
-//!                      ▲ also through the other servers, which `holders` lists
+//!                      ▲ also through the other servers, which `holders` lists, and which have the second `copies`
 //!  client ──list, read─┤
 //!                      ▼
 //!                    nodes (logs of existing Pods, and runs that are not uploaded yet)
@@ -10,14 +10,18 @@
 
 pub mod by_index;
 mod confirm;
+mod copies;
 mod coverage;
 mod directory;
+mod durable;
+mod expiry;
 pub mod handover;
 pub mod list;
 mod list_timeouts;
 mod metrics;
 pub mod missing;
 pub mod name;
+mod object;
 mod read;
 mod retention;
 mod sources;
@@ -29,18 +33,20 @@ use std::sync::Arc;
 use apiserver_core::model::keys::LOG_ARCHIVES;
 use apiserver_core::storage::cache::Caches;
 use apiserver_core::storage::records;
+pub use copies::LogCopies;
 pub use list::Runs;
 pub use sources::LogArchive;
 
 use crate::blobs::holders;
 
-/// Advertises this server's part of the archive, applies the retention and hands logs over, until it is dropped.
+/// Advertises this server's part of the archive, applies the retention, and copies and hands over logs, until it is dropped.
 pub async fn run(archive: Arc<LogArchive>) {
     tokio::join!(holders::run(&archive.handles, LOG_ARCHIVES, &archive.config, archive.store.as_deref()), async {
         if let Some(store) = &archive.store {
             tokio::join!(
                 retention::run(&archive.handles, &archive.config, store, &archive.metrics),
-                handover::run(&archive, store)
+                handover::run(&archive, store),
+                Box::pin(copies::run(&archive, store))
             );
         }
     });

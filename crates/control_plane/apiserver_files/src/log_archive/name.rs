@@ -1,7 +1,7 @@
-//! The names of stored objects. Each run is one object:
+//! The names of stored objects. Each run is one object, and a large log has one more for each part:
 //!
 //! ```text
-//! CLUSTER/NAMESPACE_UID/JOB_UID/INDEX_CREATED_hash(POD)_POD_UID_CONTAINER_RUN_hash(NODE).ok|.failed
+//! CLUSTER/NAMESPACE_UID/JOB_UID/INDEX_CREATED_hash(POD)_POD_UID_CONTAINER_RUN_hash(NODE).ok|.failed|.DIGEST.part
 //! ```
 //!
 //! The name follows from the run, so a repeated upload replaces its own object and a read needs no listing. It contains the
@@ -9,12 +9,14 @@
 
 use api::log_run::has_failed;
 use api::names;
+use container_log::parts;
 use object_store::path::Path as Key;
 use proto::raftsman_v1::{LogRun, LogRunFilter};
 use sha2::{Digest, Sha256};
 
 const FAILED: &str = "failed";
 const OK: &str = "ok";
+const PART: &str = ".part";
 const HASH_BYTES: usize = 12;
 const REASON_BYTES_MAX: usize = 128;
 const END_REASON_BYTES_MAX: usize = 32;
@@ -36,7 +38,39 @@ pub fn candidates(run: &LogRun) -> [String; 2] {
     results.map(|result| format!("{}.{result}", key(run)))
 }
 
-/// The key in an object's name, if the filter selects it.
+/// The object with one part of the run's log.
+pub(super) fn part(run: &LogRun, digest: &str) -> String {
+    format!("{}.{digest}{PART}", key(run))
+}
+
+/// `None` unless the object is a part.
+pub(super) fn digest_in(object: &str) -> Option<&str> {
+    let (_, digest) = object.strip_suffix(PART)?.split_once('.')?;
+    parts::is_digest(digest).then_some(digest)
+}
+
+/// The key of the run to which an object belongs.
+pub(super) fn key_in(object: &str) -> &str {
+    object.split_once('.').map_or(object, |(key, _)| key)
+}
+
+/// The object's own name.
+pub(super) fn last(location: &Key) -> &str {
+    location.filename().unwrap_or_default()
+}
+
+/// NAMESPACE_UID/JOB_UID/NAME, by which servers name an object to each other.
+pub(super) fn in_cluster(location: &Key) -> &str {
+    location.as_ref().split_once('/').map_or("", |(_, rest)| rest)
+}
+
+/// The UIDs of the namespace and the Job in such a name.
+pub(super) fn owners(in_cluster: &str) -> (&str, &str) {
+    let mut uids = in_cluster.split('/');
+    (uids.next().unwrap_or_default(), uids.next().unwrap_or_default())
+}
+
+/// The key in the name of a run's own object, if the filter selects it.
 pub fn select<'a>(object: &'a str, filter: &LogRunFilter) -> Option<&'a str> {
     let (key, result) = object.rsplit_once('.')?;
     let [own_index, _, pod, _, container, _, _] = key.split('_').collect::<Vec<_>>()[..] else { return None };
@@ -50,7 +84,8 @@ pub fn select<'a>(object: &'a str, filter: &LogRunFilter) -> Option<&'a str> {
 /// The name of the object, if a server has stored it there. Other objects are never read, counted or deleted.
 pub fn of_log(location: &Key) -> Option<&str> {
     let [_, namespace, job, object] = location.as_ref().split('/').collect::<Vec<_>>()[..] else { return None };
-    let (_, node) = select(object, &LogRunFilter::default())?.rsplit_once('_')?;
+    let key = if digest_in(object).is_some() { key_in(object) } else { select(object, &LogRunFilter::default())? };
+    let (_, node) = key.rsplit_once('_')?;
     let is_hash = hex::decode(node).is_ok_and(|hash| hash.len() == HASH_BYTES);
     (is_hash && [namespace, job].iter().all(|uid| uuid::Uuid::try_parse(uid).is_ok())).then_some(object)
 }
@@ -165,7 +200,9 @@ mod tests {
             let key = key.replace("UID", &uuid::Uuid::nil().to_string()).replace("LOG", &object(&run()));
             of_log(&key.into()).is_some()
         };
-        assert!(is_log("c/UID/UID/LOG"));
+        let part = part(&run(), "0123456789abcdef");
+        assert!(is_log("c/UID/UID/LOG") && is_log(&format!("c/UID/UID/{part}")) && !is_log("c/UID/UID/LOG.part"));
+        assert_eq!((key_in(&part), select(&part, &LogRunFilter::default())), (key(&run()).as_str(), None));
         for key in ["c/saved/UID/LOG", "c/UID/UID/old/LOG", "c/UID/UID/LOG.gz", "c/UID/UID/a_b_c_d_e_f_0a.ok"] {
             assert!(!is_log(key), "{key}");
         }

@@ -1,23 +1,29 @@
 //! Reads the log of one run: from its node while that has it, and otherwise from the archive.
 
+use std::io;
+use std::sync::{Weak, mpsc};
+
 use api::meta::Object;
 use api::status::{self, StatusError};
 use apiserver_core::agents::{Archive, LaterWarnings, Logs, log_request};
 use apiserver_core::model::context::RequestContext;
 use apiserver_core::model::resource::{Target, pods};
 use container_log::options;
+use container_log::parts::{self, PART_BYTES_MAX};
 use container_log::read::{Chunk, Loss, Reader};
 use futures::future::BoxFuture;
 use futures::{StreamExt, TryStreamExt, stream};
+use prost::Message;
 use proto::core_v1::Pod;
-use proto::raftsman_v1::{LogRun, OutputChunk, OutputRequest};
+use proto::raftsman_v1::{LogRun, OutputChunk, OutputRequest, PackedLog, PackedLogPart, PeerLogFetchRequest};
+use tokio::runtime::Handle;
 use tokio::sync::OwnedSemaphorePermit;
 
 use super::sources::LogArchive;
-use super::{name, store};
+use super::{name, object};
 
 /// Logs up to this size take no part of the memory budget, so large ones cannot lock them out.
-const SMALL_BYTES: usize = 256 << 10;
+const SMALL_BYTES: u64 = 256 << 10;
 const LAST_LINES_MAX: usize = 100;
 const LAST_LINE_BYTES_MAX: usize = 1024;
 
@@ -111,19 +117,59 @@ impl LogArchive {
             }
         }
         let Some(namespace_uid) = self.handles.namespace_uid(&run.namespace) else { return Ok(None) };
-        let _fetching = self.fetches.acquire().await.map_err(status::internal_error)?;
-        let Some(object) = self.fetch_stored(&namespace_uid, run).await? else { return Ok(None) };
-        let bytes = if object.len() > SMALL_BYTES { object.len() as u32 } else { 0 };
-        let memory = self.read_bytes.clone().try_acquire_many_owned(bytes);
-        let memory = memory.map_err(|_| status::too_many_requests("too many large archived logs are being read", 1))?;
-        let resume = options::resume(&request).map_err(status::bad_request)?.map(|(_, bookmark)| bookmark);
-        let (selection, key) = (options::request(&request, self.handles.now()), name::key(run));
-        let open = move || match store::decode(&object) {
-            Ok((stored, log)) if name::key(&stored) == key => Reader::open_packed(log, selection, resume),
-            _ => Err(std::io::Error::other("the archived log is damaged")),
+        let fetching = self.fetches.acquire().await.map_err(status::internal_error)?;
+        let wanted =
+            PeerLogFetchRequest { namespace_uid: namespace_uid.clone(), run: Some(run.clone()), key: String::new() };
+        let Some(stored) = self.fetch_stored(&wanted).await? else { return Ok(None) };
+        let log = match object::decode(&stored) {
+            Ok((header, log)) if name::key(&header) == name::key(run) => log,
+            _ => return Err(unreadable(damaged())),
         };
+        // A reader holds one part at a time.
+        let bytes =
+            stored.len() as u64 + log.parts.iter().map(|part| part.bytes.min(PART_BYTES_MAX)).max().unwrap_or(0);
+        let memory = self.read_bytes.clone().try_acquire_many_owned(if bytes > SMALL_BYTES { bytes as u32 } else { 0 });
+        let memory = memory.map_err(|_| status::too_many_requests("too many large archived logs are being read", 1))?;
+        // Its parts need permits of their own.
+        drop((stored, fetching));
+        let resume = options::resume(&request).map_err(status::bad_request)?.map(|(_, bookmark)| bookmark);
+        let selection = options::request(&request, self.handles.now());
+        let has_parts = !log.parts.is_empty();
+        let parts = Parts { archive: self.this.clone(), runtime: Handle::current(), namespace_uid, run: run.clone() };
+        let open = move || Reader::open_packed(log, Box::new(parts), selection, resume);
         let reader = threads::blocking(open).await.map_err(status::internal_error)?.map_err(unreadable)?;
-        Ok(Some(Reading { reader, run: run.run, request, warnings, _memory: memory }.into_logs()))
+        Ok(Some(Reading { reader, has_parts, run: run.run, request, warnings, _memory: memory }.into_logs()))
+    }
+
+    async fn fetch_part(&self, request: &PeerLogFetchRequest) -> Result<PackedLog, StatusError> {
+        let _fetching = self.fetches.acquire().await.map_err(status::internal_error)?;
+        let gone = || status::failure(410, "Gone", "a part of the log has been deleted from the log archive");
+        let stored = self.fetch_stored(request).await?.ok_or_else(gone)?;
+        PackedLog::decode(stored).map_err(|_| unreadable(damaged()))
+    }
+}
+
+/// Fetches each part of a large log when its reader gets there, from any server that has it.
+struct Parts {
+    archive: Weak<LogArchive>,
+    runtime: Handle,
+    namespace_uid: String,
+    run: LogRun,
+}
+
+impl parts::Source for Parts {
+    fn load(&self, part: &PackedLogPart) -> io::Result<PackedLog> {
+        let stopping = || io::Error::other(status::service_unavailable("the server is stopping"));
+        let archive = self.archive.upgrade().ok_or_else(stopping)?;
+        let key = format!("{}/{}/{}", self.namespace_uid, self.run.job_uid, name::part(&self.run, &part.digest));
+        let request = PeerLogFetchRequest { key, ..PeerLogFetchRequest::default() };
+        let (sender, receiver) = mpsc::channel();
+        // Unlike `block_on`, a task ends with its runtime.
+        self.runtime.spawn(async move {
+            let fetched = archive.fetch_part(&request).await;
+            let _ = sender.send(fetched);
+        });
+        receiver.recv().map_err(|_| stopping())?.map_err(io::Error::other)
     }
 }
 
@@ -142,13 +188,22 @@ impl Archive for LogArchive {
     }
 }
 
-fn unreadable(error: std::io::Error) -> StatusError {
-    status::internal_error(format!("cannot read the log: {error}"))
+fn damaged() -> io::Error {
+    io::Error::other("the archived log is damaged")
+}
+
+/// Keeps the status of a part that could not be fetched.
+fn unreadable(error: io::Error) -> StatusError {
+    error
+        .downcast::<StatusError>()
+        .unwrap_or_else(|error| status::internal_error(format!("cannot read the log: {error}")))
 }
 
 /// An archived log that is being sent, in the chunks that an agent would send.
 struct Reading {
     reader: Reader,
+    /// The reader blocks while it waits for one.
+    has_parts: bool,
     run: u32,
     request: OutputRequest,
     warnings: LaterWarnings,
@@ -159,17 +214,23 @@ impl Reading {
     fn into_logs(mut self) -> Logs {
         let losses = self.reader.take_known_losses();
         let opening = self.chunk(Vec::new(), &losses);
-        let chunks = stream::try_unfold(self, |mut reading| async move {
-            let next = match reading.warnings {
-                LaterWarnings::Separate => reading.reader.next_chunk().await,
-                LaterWarnings::Inline => {
-                    reading.reader.next().await.map(|data| data.map(|data| Chunk { data, loss: None }))
-                }
-            };
-            let Some(Chunk { data, loss }) = next.map_err(unreadable)? else { return Ok(None) };
-            Ok(Some((reading.chunk(data, loss.as_slice()), reading)))
+        let chunks = stream::try_unfold(self, |reading: Reading| async move {
+            if !reading.has_parts {
+                return reading.next_chunk().await;
+            }
+            let next = threads::blocking(move || futures::executor::block_on(reading.next_chunk()));
+            next.await.map_err(status::internal_error)?
         });
         Logs { opening, chunks: chunks.boxed() }
+    }
+
+    async fn next_chunk(mut self) -> Result<Option<(OutputChunk, Reading)>, StatusError> {
+        let next = match self.warnings {
+            LaterWarnings::Separate => self.reader.next_chunk().await,
+            LaterWarnings::Inline => self.reader.next().await.map(|data| data.map(|data| Chunk { data, loss: None })),
+        };
+        let Some(Chunk { data, loss }) = next.map_err(unreadable)? else { return Ok(None) };
+        Ok(Some((self.chunk(data, loss.as_slice()), self)))
     }
 
     fn chunk(&self, data: Vec<u8>, losses: &[Loss]) -> OutputChunk {

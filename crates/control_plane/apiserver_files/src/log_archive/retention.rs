@@ -1,4 +1,4 @@
-//! Deletes archived logs: with their namespace, by age, and to stay within the size limit and above the free space floor.
+//! Deletes archived logs: with their namespace, by [`Expiry`], and to stay within the size limit and above the free space floor.
 //!
 //! Servers that share a bucket all sweep it. They choose the same objects, and deleting twice is harmless.
 
@@ -17,7 +17,9 @@ use object_store::ObjectMeta;
 use object_store::path::Path as Key;
 use parking_lot::Mutex;
 
+use super::expiry::{self, Expiry};
 use super::metrics::Metrics;
+use super::name;
 use super::store::{self, Store, charge};
 use crate::blobs::Config;
 use crate::blobs::store::cluster_prefix;
@@ -84,7 +86,7 @@ impl Survey {
 
 pub async fn run(handles: &Handles, config: &Config, store: &Store, metrics: &Metrics) {
     let mut namespaces = handles.caches.kind(apiserver_core::model::strategy::namespaces()).subscribe();
-    let interval = (config.max_age / 10).min(INTERVAL_MAX);
+    let interval = (expiry::age(config) / 10).min(INTERVAL_MAX);
     let (mut due, mut is_full) = (tokio::time::Instant::now(), false);
     let mut reconciler = Reconciler::new("delete expired logs from the log archive", RETRY_AFTER);
     let mut survey = Survey::default();
@@ -140,6 +142,7 @@ impl Sweep<'_> {
         self.handles.caches.consistent().await?;
         let namespaces = self.handles.caches.kind(apiserver_core::model::strategy::namespaces()).view("", 0).objects;
         let existing: HashSet<String> = namespaces.iter().map(|namespace| namespace.uid()).collect();
+        self.store.evicted.lock().retain(|uid, _| existing.contains(uid));
         for prefix in &prefixes {
             if prefix.filename().is_some_and(|uid| !existing.contains(uid)) {
                 self.visit(prefix, |_| Some("namespace")).await?;
@@ -150,27 +153,31 @@ impl Sweep<'_> {
 
     async fn apply_limits(&self, survey: &mut Survey) -> Result<(), Error> {
         self.store.names.clear();
-        let (expired, uploaded) =
-            (self.handles.now() - self.config.max_age, self.store.uploaded.load(Ordering::Relaxed));
+        let expiry = Expiry::read(self.handles, self.config).await;
+        let expired = expiry.before;
+        let uploaded = self.store.uploaded.load(Ordering::Relaxed);
         let is_over = excess(self.config, self.store.bytes.load(Ordering::Relaxed), self.store.free_bytes()).is_some();
         if self.store.has_backdated.swap(false, Ordering::Relaxed) {
             *survey = Survey::default();
         }
         if is_over || !survey.is_current(self.config, expired, uploaded) {
-            let horizon = expired + (self.config.max_age / 10).min(SURVEY_AGE_MAX);
-            *survey = Survey::new(&self.sweep_all(expired).await?, horizon, uploaded);
+            let horizon = expired + (expiry::age(self.config) / 10).min(SURVEY_AGE_MAX);
+            let mut usages = self.sweep_all(&expiry).await?;
+            // The next survey finds those that lose their record meanwhile.
+            usages.values_mut().for_each(|jobs| jobs.retain(|job, _| !expiry.keeps(job)));
+            *survey = Survey::new(&usages, horizon, uploaded);
             return Ok(());
         }
         for (_, namespace, job) in survey.expiring.iter().filter(|(usage, ..)| usage.oldest < expired) {
             let prefix = self.cluster.clone().join(namespace.as_str()).join(job.as_str());
-            self.visit(&prefix, |object| (object.last_modified < expired).then_some("age")).await?;
+            self.visit(&prefix, |object| expiry.deletes(job, object.last_modified).then_some("age")).await?;
         }
         survey.expiring.retain(|(usage, ..)| usage.newest >= expired);
         Ok(())
     }
 
     /// Returns what the archive held before the size limits were applied.
-    async fn sweep_all(&self, expired: Instant) -> Result<Usages, Error> {
+    async fn sweep_all(&self, expiry: &Expiry) -> Result<Usages, Error> {
         if let Some(dir) = self.store.directory().map(|dir| dir.join(self.cluster.as_ref())) {
             threads::blocking(move || remove_interrupted_writes(&dir, 2)).await.ok();
         }
@@ -179,7 +186,7 @@ impl Sweep<'_> {
         let deleted = self.visit(&self.cluster, |object| {
             let parts: Vec<_> = object.location.parts().collect();
             let [_, namespace, job, _] = &parts[..] else { return None };
-            if object.last_modified < expired {
+            if expiry.deletes(job.as_ref(), object.last_modified) {
                 return Some("age");
             }
             let mut usages = usages.lock();
@@ -200,13 +207,25 @@ impl Sweep<'_> {
         let Some((excess, reason)) = excess(self.config, bytes, self.store.free_bytes()) else { return Ok(usages) };
         for (namespace, job, mut left) in choose(&usages, excess) {
             let objects = self.store.logs(&self.cluster.clone().join(namespace).join(job)).await?;
-            let mut objects: Vec<_> = objects.try_collect().await.map_err(|error| self.store.error(&error))?;
-            objects.sort_by_key(|object| std::cmp::Reverse(object.last_modified));
-            while let Some(oldest) = objects.pop().filter(|_| left > 0) {
-                left = left.saturating_sub(self.delete(oldest, reason).await?);
+            let objects: Vec<ObjectMeta> = objects.try_collect().await.map_err(|error| self.store.error(&error))?;
+            for run in by_run(objects) {
+                if left == 0 {
+                    break;
+                }
+                for object in run {
+                    self.note_eviction(namespace, &object);
+                    left = left.saturating_sub(self.delete(object, reason).await?);
+                }
             }
         }
         Ok(usages)
+    }
+
+    /// So that other servers do not copy it back.
+    fn note_eviction(&self, namespace_uid: &str, object: &ObjectMeta) {
+        let mut evicted = self.store.evicted.lock();
+        let newest = evicted.entry(namespace_uid.to_owned()).or_default();
+        *newest = object.last_modified.timestamp().max(*newest);
     }
 
     /// Deletes the logs under `prefix` for which `decide` returns a reason, and returns their size.
@@ -236,7 +255,7 @@ impl Sweep<'_> {
             }
             deleted => deleted?,
         }
-        self.metrics.deleted(reason).inc();
+        self.metrics.deleted(reason).inc_by(u64::from(!is_part(&object)));
         self.adjust(|bytes| bytes.saturating_sub(charge(object.size)));
         Ok(charge(object.size))
     }
@@ -245,6 +264,22 @@ impl Sweep<'_> {
         self.store.bytes.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |bytes| Some(change(bytes))).ok();
         self.metrics.bytes.set(self.store.bytes.load(Ordering::Relaxed).try_into().unwrap_or(i64::MAX));
     }
+}
+
+fn is_part(object: &ObjectMeta) -> bool {
+    name::digest_in(name::last(&object.location)).is_some()
+}
+
+/// The objects of each run, oldest run first. A log comes before its parts, so that none is listed without them.
+fn by_run(objects: Vec<ObjectMeta>) -> Vec<Vec<ObjectMeta>> {
+    let mut runs = BTreeMap::<String, Vec<ObjectMeta>>::new();
+    for object in objects {
+        runs.entry(name::key_in(name::last(&object.location)).to_owned()).or_default().push(object);
+    }
+    let mut runs: Vec<Vec<ObjectMeta>> = runs.into_values().collect();
+    runs.iter_mut().for_each(|run| run.sort_by_key(is_part));
+    runs.sort_by_cached_key(|run| run.iter().map(|object| object.last_modified).max());
+    runs
 }
 
 /// How many bytes to delete from an archive of this size, and why. It makes room beyond the limit, so that sweeps stay rare.
@@ -304,6 +339,21 @@ mod tests {
         assert_eq!(choose(&usages, 50), [("flood", "c", 40), ("flood", "b", 10)]);
         assert_eq!(choose(&usages, 90)[2], ("quiet", "nightly", 10));
         assert_eq!(choose(&usages, u64::MAX).len(), 4);
+    }
+
+    #[test]
+    fn a_log_is_deleted_with_all_its_parts_and_before_them() {
+        let object = |(name, second): (&str, i64)| ObjectMeta {
+            location: Key::from(name),
+            last_modified: Instant::from_timestamp(second, 0).unwrap(),
+            size: 1,
+            e_tag: None,
+            version: None,
+        };
+        let part = "large.0123456789abcdef.part";
+        let runs = by_run([(part, 1), ("small.ok", 2), ("large.ok", 3)].map(object).into());
+        let names: Vec<&str> = runs.iter().flatten().map(|object| object.location.as_ref()).collect();
+        assert_eq!((runs.len(), names), (2, vec!["small.ok", "large.ok", part]));
     }
 
     #[test]

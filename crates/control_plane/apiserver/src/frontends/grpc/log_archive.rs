@@ -7,7 +7,6 @@ use apiserver_core::agents::LaterWarnings;
 use apiserver_core::model::context::RequestContext;
 use apiserver_files::log_archive::LogArchive;
 use apiserver_files::log_archive::list::{LIMIT_MAX, Runs};
-use apiserver_files::log_archive::name;
 use axum::Router;
 use container_log::packed::UPLOAD_BYTES_MAX;
 use futures::stream::{self, BoxStream};
@@ -24,7 +23,8 @@ use tonic::{Request, Response, Status};
 
 use crate::frontends::grpc_status::grpc;
 
-const PEER_REQUEST_BYTES_MAX: usize = 2 << 20;
+/// The second copies of one upload, and their names.
+const PEER_REQUEST_BYTES_MAX: usize = UPLOAD_BYTES_MAX + (1 << 20);
 const PEER_CHUNK_BYTES: usize = 256 << 10;
 
 type Chunks = BoxStream<'static, Result<OutputChunk, Status>>;
@@ -65,8 +65,8 @@ impl LogArchiveService for Service {
     }
 
     async fn upload(&self, request: Request<UploadLogsRequest>) -> Result<Response<UploadLogsResponse>, Status> {
-        let (ctx, UploadLogsRequest { uploads }) = split(request)?;
-        let results = self.0.upload(&ctx, uploads).await.map_err(grpc)?;
+        let (ctx, request) = split(request)?;
+        let results = self.0.upload(&ctx, request).await.map_err(grpc)?;
         Ok(Response::new(UploadLogsResponse { results }))
     }
 }
@@ -82,12 +82,14 @@ impl LogPeerService for Service {
     }
 
     async fn check(&self, request: Request<PeerLogCheckRequest>) -> Result<Response<PeerLogCheckResponse>, Status> {
-        let stored = self.0.check_own(&request.get_ref().runs).await.map_err(grpc)?;
-        Ok(Response::new(PeerLogCheckResponse { stored }))
+        let PeerLogCheckRequest { runs, objects } = request.into_inner();
+        let stored =
+            if objects.is_empty() { self.0.check_own(&runs).await } else { self.0.check_objects(&objects).await };
+        Ok(Response::new(PeerLogCheckResponse { stored: stored.map_err(grpc)? }))
     }
 
     async fn copy(&self, request: Request<PeerLogCopyRequest>) -> Result<Response<PeerLogCopyResponse>, Status> {
-        self.0.copy_from_peer(request.get_ref()).await.map(Response::new).map_err(grpc)
+        self.0.copy_from_peer(request.into_inner()).await.map(Response::new).map_err(grpc)
     }
 
     async fn confirm_pods(
@@ -99,10 +101,7 @@ impl LogPeerService for Service {
     }
 
     async fn fetch(&self, request: Request<PeerLogFetchRequest>) -> Result<Response<Chunks>, Status> {
-        let PeerLogFetchRequest { namespace_uid, run } = request.into_inner();
-        let run = run.unwrap_or_default();
-        name::validate(&run).map_err(|error| grpc(status::bad_request(error.to_string())))?;
-        let object = self.0.fetch_own(&namespace_uid, &run).await.map_err(grpc)?;
+        let object = self.0.fetch_own(request.get_ref()).await.map_err(grpc)?;
         let object =
             object.ok_or_else(|| grpc(status::failure(404, "NotFound", "this server does not store the run")))?;
         let chunks = (0..object.len()).step_by(PEER_CHUNK_BYTES).map(move |start| {

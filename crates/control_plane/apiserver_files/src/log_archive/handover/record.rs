@@ -34,6 +34,12 @@ pub(super) struct Receipt {
     pub damaged: usize,
 }
 
+impl Handover {
+    pub(in crate::log_archive) fn has_logs(&self) -> bool {
+        self.has_logs
+    }
+}
+
 impl State {
     pub fn accepts_logs(&self) -> bool {
         matches!(self, State::Idle | State::Failed { .. })

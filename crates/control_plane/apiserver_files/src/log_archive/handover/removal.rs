@@ -14,6 +14,7 @@ use tokio::time::{Instant, sleep};
 
 use super::record::{Handover, Receipt, State};
 use crate::blobs::holders::{self, Holder};
+use crate::log_archive::copies::{Coverage, LogCopies};
 
 const POLL: Duration = Duration::from_millis(250);
 /// A member that has not written its record for this long is not handing anything over.
@@ -72,6 +73,11 @@ enum Refusal {
     #[error("its archived Job logs cannot be handed over: {0}; correct that or add a server, and try again")]
     Failed(String),
     #[error(
+        "it is down, and no other server has taken {0} of its archived Job logs; start it, make room for them on another \
+         server, and try again"
+    )]
+    OnlyCopies(u64),
+    #[error(
         "it may have archived Job logs, and no server hands them over below cluster version {BASELINE_CLUSTER_VERSION}; upgrade every server"
     )]
     BelowBaseline,
@@ -93,7 +99,7 @@ enum Step {
     Wait,
     /// Writes Done, so that the member accepts no logs for another minute.
     Proceed(Receipt),
-    /// The member is down, and is removed without its logs.
+    /// The member is down, and cannot hand anything over.
     Abandon,
     /// Writes Idle.
     Refuse(Refusal),
@@ -146,7 +152,7 @@ pub async fn require_done(
     for location in leaving.difference(&staying) {
         // A member that holds the version below the baseline has no record that says whether it has logs.
         if get::<u32>(store, VERSION).await?.value >= BASELINE_CLUSTER_VERSION {
-            warnings.extend(wait(store, member, location, &staying).await?);
+            warnings.extend(wait(store, member, members, location, &staying).await?);
         } else if member.is_unreachable {
             warnings.push(abandoned(member.name));
         } else {
@@ -157,12 +163,35 @@ pub async fn require_done(
 }
 
 fn abandoned(member: &str) -> String {
-    format!("member {member} is down, so its archived Job logs are no longer available; {RECOVERY_ADVICE}")
+    format!(
+        "member {member} is down, so those of its archived Job logs that had no second copy are no longer available; \
+         {RECOVERY_ADVICE}"
+    )
+}
+
+/// The warning with which a member that is down is removed. Nodes still have the logs that were waiting for their copies.
+fn without_handover(member: &str, coverage: Coverage) -> Result<Option<String>, Refusal> {
+    match coverage {
+        Coverage::Complete => Ok(None),
+        Coverage::Unknown | Coverage::Waiting(_) => Ok(Some(abandoned(member))),
+        Coverage::Single(logs) => Err(Refusal::OnlyCopies(logs)),
+    }
+}
+
+async fn coverage(store: &impl RecordStore, members: &[String], location: &str) -> Result<Coverage, StatusError> {
+    let mut copies = LogCopies::default();
+    for prefix in LogCopies::PREFIXES {
+        for entry in store.list(prefix).await? {
+            copies.visit(&entry.key, &entry.value);
+        }
+    }
+    Ok(copies.among(members).of(location))
 }
 
 async fn wait(
     store: &impl RecordStore,
     leaving: Leaving<'_>,
+    members: &[String],
     location: &str,
     staying: &BTreeSet<String>,
 ) -> Result<Option<String>, StatusError> {
@@ -180,7 +209,14 @@ async fn wait(
         let with = |state| Handover { state, has_logs: value.has_logs };
         match decide(leaving, &value, staying, previous.is_none(), changed.elapsed()) {
             Step::Wait => {}
-            Step::Abandon => return Ok(Some(abandoned(member))),
+            Step::Abandon => match without_handover(member, coverage(store, members, location).await?) {
+                Ok(warning) => return Ok(warning),
+                Err(refusal) => {
+                    if store.swap(&key, revision, &with(State::Idle)).await? {
+                        return Err(refusal.status(member));
+                    }
+                }
+            },
             Step::Request => _ = store.swap(&key, revision, &with(State::Requested)).await?,
             Step::Proceed(receipt) => {
                 let damaged = receipt.damaged;
@@ -258,6 +294,13 @@ mod tests {
         let step = |state| decide(DOWN, &Handover { has_logs: true, state }, &set("B"), false, RESPONSE_TIMEOUT);
         assert_eq!(step(State::Requested), Step::Abandon);
         assert_eq!(step(State::Copying { logs: 1 }), Step::Refuse(Refusal::Silent));
+    }
+
+    #[test]
+    fn a_member_that_is_down_stays_if_it_is_known_to_have_the_only_copies() {
+        assert_eq!(without_handover("a", Coverage::Complete), Ok(None));
+        assert_eq!(without_handover("a", Coverage::Unknown), Ok(Some(abandoned("a"))));
+        assert_eq!(without_handover("a", Coverage::Single(3)), Err(Refusal::OnlyCopies(3)));
     }
 
     /// A cluster below the baseline, whose servers a and b have these locations.

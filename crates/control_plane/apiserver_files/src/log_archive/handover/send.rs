@@ -10,17 +10,17 @@ use apiserver_core::model::keys::{LOG_ARCHIVES, LOG_HANDOVERS};
 use apiserver_core::reconciler::Reconciler;
 use apiserver_core::storage::records::{self, Transaction};
 use container_log::packed::UPLOAD_BYTES_MAX;
-use futures::TryStreamExt;
 use object_store::ObjectMeta;
 use object_store::path::Path as Key;
 use proto::raftsman_v1::{PeerLogCopy, PeerLogCopyRequest};
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep};
 
 use super::record::{Handover, Receipt, State};
-use crate::blobs::holders::{self, Holder};
+use crate::blobs::holders::Holder;
 use crate::blobs::store::cluster_prefix;
+use crate::log_archive::copies::transfer::{self, BATCH_BYTES, BATCH_LOGS};
 use crate::log_archive::name;
-use crate::log_archive::sources::{LogArchive, NAME};
+use crate::log_archive::sources::LogArchive;
 use crate::log_archive::store::{self, Store};
 
 const INTERVAL: Duration = Duration::from_secs(2);
@@ -28,10 +28,6 @@ const HEARTBEAT: Duration = Duration::from_secs(1);
 const REFRESH_INTERVAL: Duration = Duration::from_secs(600);
 /// How long a finished handover waits for the removal. Longer than any request that removes a member.
 const DONE_TIMEOUT: Duration = Duration::from_secs(60);
-const BATCH_LOGS: usize = 256;
-const BATCH_BYTES: u64 = 8 << 20;
-/// Enough for the largest batch at 1 Mbit/s.
-const BATCH_TIMEOUT: Duration = Duration::from_secs(300);
 /// The retries of a batch outlast an election, or the start of a server that has just joined.
 const RETRY_FOR: Duration = Duration::from_secs(3);
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
@@ -163,9 +159,7 @@ impl Sender<'_> {
         let cluster = cluster_prefix(&self.archive.handles)?;
         let mut objects = self.store.logs(&cluster).await.map_err(|error| self.failed(&error))?;
         let mut batch = Vec::new();
-        loop {
-            let next = self.store.bounded(objects.try_next()).await.map_err(|error| self.failed(&error))?;
-            let Some(object) = next.map_err(|error| self.failed(&self.store.error(&error)))? else { break };
+        while let Some(object) = self.store.next(&mut objects).await.map_err(|error| self.failed(&error))? {
             batch.push(object);
             if batch.len() == BATCH_LOGS || batch.iter().map(|object| object.size).sum::<u64>() >= BATCH_BYTES {
                 self.send_batch(std::mem::take(&mut batch)).await?;
@@ -201,7 +195,11 @@ impl Sender<'_> {
 
     /// `None`: the log is gone, or too damaged for anyone to read.
     async fn describe(&mut self, object: &ObjectMeta) -> Result<Option<PeerLogCopy>, store::Error> {
-        let header = if (1..=UPLOAD_BYTES_MAX as u64).contains(&object.size) {
+        let has_valid_size = (1..=UPLOAD_BYTES_MAX as u64).contains(&object.size);
+        if has_valid_size && name::digest_in(name::last(&object.location)).is_some() {
+            return Ok(self.store.head(&object.location).await?.map(|part| transfer::by_key(&part)));
+        }
+        let header = if has_valid_size {
             self.store.header(&self.store.client().await?, object.location.clone()).await
         } else {
             Err(store::Error::Damaged(object.location.clone()))
@@ -211,8 +209,9 @@ impl Sender<'_> {
             Ok(Some(run)) if name::validate(&run).is_ok() && run.job_uid == part(2) => Ok(Some(PeerLogCopy {
                 namespace_uid: part(1).to_owned(),
                 run: Some(run),
-                bytes: object.size,
-                archived_at: object.last_modified.timestamp().try_into().unwrap_or_default(),
+                // Servers of 0.5.0 know no keys.
+                key: String::new(),
+                ..transfer::by_key(object)
             })),
             Ok(Some(_)) | Err(store::Error::Damaged(_)) => {
                 tracing::warn!(object = %object.location, "not handing over a damaged log");
@@ -227,7 +226,7 @@ impl Sender<'_> {
     /// Offers the logs to one server after the other, until all are stored.
     async fn distribute(&mut self, logs: Vec<PeerLogCopy>) -> Result<(), StatusError> {
         let source = self.store.id().await.map_err(|error| self.failed(&error))?.to_owned();
-        let mut request = PeerLogCopyRequest { source, logs };
+        let mut request = PeerLogCopyRequest { source, logs, is_upload: false };
         let mut locations = self.archive.other_locations().await;
         // The newest archive is that of the replacement, which has the most room and is the last to be replaced.
         locations.sort_by_key(|holders| (self.failing.contains(&holders[0].location), Reverse(holders[0].since)));
@@ -250,20 +249,13 @@ impl Sender<'_> {
     /// Removes the logs that this location stores from the request, and returns why any are left.
     async fn offer(&mut self, holders: &[Holder], request: &mut PeerLogCopyRequest) -> String {
         let location = holders[0].location.clone();
-        let response = holders::ask(&self.archive.config, NAME, holders, |peers, url| {
-            let call = timeout(BATCH_TIMEOUT, peers.copy(url, request.clone()));
-            Box::pin(async move { call.await? })
-        });
-        match response.await {
-            Ok(response) => {
-                let left = (0..)
-                    .zip(std::mem::take(&mut request.logs))
-                    .filter(|(position, _)| !response.stored.contains(position));
-                request.logs = left.map(|(_, log)| log).collect();
-                if !response.stored.is_empty() {
+        let offered = request.logs.len();
+        match self.archive.offer(holders, request).await {
+            Ok(problem) => {
+                if request.logs.len() < offered {
                     self.receivers.insert(location);
                 }
-                response.problem
+                problem
             }
             Err(error) => {
                 self.failing.insert(location);
