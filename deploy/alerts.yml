@@ -271,7 +271,7 @@ groups:
       - alert: RaftsmanHealthWarning
         expr: |
           max_over_time(raftsman:health_findings{
-            kind=~"AgentOutdated|DeviceMissing|EncryptionIncomplete|EvictionPaused|FilesFull|FilesUncopied|MemberNotVoting|ProviderUnreachable|RetirementBlocked"}[2m])
+            kind=~"AgentOutdated|DeviceMissing|EncryptionIncomplete|EvictionPaused|FilesFull|FilesUncopied|LogsUncopied|MemberNotVoting|ProviderUnreachable|RetirementBlocked"}[2m])
         for: 30m
         labels: {severity: warning}
         annotations:

@@ -74,6 +74,7 @@ kinds! {
     FilesNearlyFull: Warning,
     FilesUncopied: Warning,
     KeyNotPublished: Warning,
+    LogsUncopied: Warning,
     MemberNotVoting: Warning,
     MixedNetworkModes: Warning,
     NetworkDegraded: Warning,

@@ -167,7 +167,23 @@ fn files(cluster: &ClusterStatus) -> Vec<Finding> {
         let servers = cluster.uncopied_files.keys().cloned().map(Subject::Server);
         findings.push(Finding::new(Kind::FilesUncopied, message).about(servers));
     }
+    if let Some(message) = uncopied_logs(&cluster.uncopied_logs) {
+        let servers = cluster.uncopied_logs.keys().cloned().map(Subject::Server);
+        findings.push(Finding::new(Kind::LogsUncopied, message).about(servers));
+    }
     findings
+}
+
+/// Describes the `uncopied_logs` of the cluster's status, if there are any.
+pub fn uncopied_logs(by_server: &BTreeMap<String, u64>) -> Option<String> {
+    let describe = |(server, count): (&String, &u64)| match count {
+        0 => format!("an unknown number on {server}"),
+        count => format!("{count} on {server}"),
+    };
+    let counts = by_server.iter().map(describe).collect::<Vec<_>>().join(", ");
+    let advice = "if they are not copied soon, check that the servers run and have room (--log-archive-max-size, \
+                  --log-archive-min-free)";
+    (!counts.is_empty()).then(|| format!("archived logs have no second copy: {counts}; {advice}"))
 }
 
 /// Describes the `uncopied_files` of the cluster's status, if there are any.

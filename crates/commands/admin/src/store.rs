@@ -5,7 +5,7 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-pub use api::findings::uncopied_files;
+pub use api::findings::{uncopied_files, uncopied_logs};
 use chrono::{DateTime, Utc};
 use clap::Args;
 use client::Client;

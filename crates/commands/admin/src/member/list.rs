@@ -17,7 +17,7 @@ use tokio::time::timeout;
 use tonic::transport::Channel;
 
 use super::target::AnyTarget;
-use crate::store::{QUORUM_TIMEOUT, StoreSession, best_status, refused, serves_reads, uncopied_files};
+use crate::store::{QUORUM_TIMEOUT, StoreSession, best_status, refused, serves_reads, uncopied_files, uncopied_logs};
 
 #[derive(Debug, Args)]
 pub struct ListArgs {
@@ -25,7 +25,8 @@ pub struct ListArgs {
     target: AnyTarget,
     #[command(flatten)]
     output: Output,
-    /// Exit with code 1 unless every member is healthy and has no alarm, and all uploads and results have a second copy
+    /// Exit with code 1 unless every member is healthy and has no alarm, and all uploads, results and archived logs have a
+    /// second copy
     #[arg(long)]
     check: bool,
 }
@@ -49,6 +50,13 @@ struct Row {
     state: Result<State, String>,
 }
 
+/// By server, what only it has.
+#[derive(Default)]
+struct Uncopied {
+    files: BTreeMap<String, u64>,
+    logs: BTreeMap<String, u64>,
+}
+
 pub async fn run(args: ListArgs) -> Result<(), Failure> {
     let (rows, confirmed, uncopied) = match args.target.api()? {
         Some(client) => through_api(&client).await?,
@@ -59,11 +67,13 @@ pub async fn run(args: ListArgs) -> Result<(), Failure> {
                 #[cfg(feature = "full")]
                 true => {
                     let names = Vec::from_iter(members.iter().map(|member| member.name.clone()));
-                    super::files::copies(&session.channel).await.map_err(Failure::failed)?.uncopied(&names)
+                    let files = super::files::copies(&session.channel).await.map_err(Failure::failed)?;
+                    let logs = super::files::log_copies(&session.channel).await.map_err(Failure::failed)?;
+                    Uncopied { files: files.uncopied(&names), logs: logs.among(&names).uncopied() }
                 }
                 #[cfg(not(feature = "full"))]
                 true => return Err(crate::linux_package::forward("--check without the API")),
-                false => BTreeMap::new(),
+                false => Uncopied::default(),
             };
             let row = async |member: Member| Row { state: state(&session, &member).await, member };
             (join_all(members.into_iter().map(row)).await, confirmed, uncopied)
@@ -87,17 +97,22 @@ pub async fn run(args: ListArgs) -> Result<(), Failure> {
     if args.check && !failing.is_empty() {
         return Err(Failure::Failed(format!("members that are unhealthy or have an alarm: {}", failing.join(", "))));
     }
-    uncopied_files(&uncopied).filter(|_| args.check).map_or(Ok(()), |problem| Err(Failure::Failed(problem)))
+    let problems: Vec<String> =
+        uncopied_files(&uncopied.files).into_iter().chain(uncopied_logs(&uncopied.logs)).collect();
+    if args.check && !problems.is_empty() {
+        return Err(Failure::Failed(problems.join("; ")));
+    }
+    Ok(())
 }
 
 /// An API server asks the members. Without a quorum it cannot tell their peer URLs.
-async fn through_api(client: &client::Client) -> Result<(Vec<Row>, bool, BTreeMap<String, u64>), Failure> {
+async fn through_api(client: &client::Client) -> Result<(Vec<Row>, bool, Uncopied), Failure> {
     let status = best_status(client).await?.status;
     let members = if status.quorum { client.list_members().await? } else { Vec::new() };
     Ok((
         status.members.into_iter().map(|health| Row::of(health, &members)).collect(),
         status.quorum,
-        status.uncopied_files,
+        Uncopied { files: status.uncopied_files, logs: status.uncopied_logs },
     ))
 }
 

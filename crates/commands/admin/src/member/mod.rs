@@ -125,7 +125,7 @@ async fn remove(args: RemoveArgs) -> Result<(), Failure> {
     };
     eprintln!("member {} was removed; its data directory can no longer be used", shown(&member));
     if args.force {
-        eprintln!("Any Job logs that it archived in its own directory are no longer available; {RECOVERY_ADVICE}.");
+        eprintln!("Any archived Job logs that had no second copy are no longer available; {RECOVERY_ADVICE}.");
     }
     Ok(())
 }

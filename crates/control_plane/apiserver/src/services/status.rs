@@ -74,6 +74,7 @@ fn add_cached(status: &mut ClusterStatus, registry: &Registry) {
     status.jobs_without_room = waiting_files::jobs(&registry.caches);
     let members = Vec::from_iter(status.members.iter().map(|member| member.name.clone()));
     status.uncopied_files = apiserver_files::files::Copies::cached(&registry.caches).uncopied(&members);
+    status.uncopied_logs = apiserver_files::log_archive::LogCopies::cached(&registry.caches).among(&members).uncopied();
 }
 
 /// Reads the cache, and decodes only the Pods of nodes with GPUs.
