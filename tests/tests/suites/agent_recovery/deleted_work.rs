@@ -119,15 +119,14 @@ fn a_pod_says_when_the_archive_cannot_take_its_whole_log() {
         site.client.wait_for_job(source, "Complete", seconds(120));
         site.client.list("pods", &format!("job-name={source}")).remove(0)
     });
-    assert_eq!(pods.each_ref().map(|pod| pod.to_string().contains("LogExceedsArchive")), [true, false]);
+    assert!(pods.iter().all(|pod| !pod.to_string().contains("LogExceedsArchive")));
 
-    // As if it had finished under an older agent.
+    // As if it had finished under an agent with far higher limits.
     expect_entries(&site.path("n1/agent/log-spool"), 0);
     agent.kill();
     let name = pods[0]["metadata"]["name"].as_str().unwrap();
-    let patch = r#"{"status": {"conditions": [{"type": "LogExceedsArchive", "$patch": "delete"}]}}"#;
-    site.client.kubectl(&["patch", "pod", name, "--subresource=status", "-p", patch]).ok();
-    assert!(!site.client.get("pod", name)["status"].to_string().contains("LogExceedsArchive"));
+    let run = site.path("n1/agent/pods").join(pods[0]["metadata"]["uid"].as_str().unwrap()).join("main/0");
+    fs::File::create(run.join("output.9")).unwrap().set_len(1 << 30).unwrap();
     let _agent = site.agent("n1", &[]);
     let flagged = site.client.wait_for_condition("pod", name, "LogExceedsArchive", seconds(120));
     assert_eq!(flagged["status"]["containerStatuses"], pods[0]["status"]["containerStatuses"]);
@@ -146,5 +145,7 @@ fn a_pod_says_when_the_archive_cannot_take_its_whole_log() {
             walkdir::WalkDir::new(site.path("n1")).into_iter().flatten().map(|it| it.path().display().to_string());
         paths.find(|path| uids.iter().any(|uid| path.contains(uid))).map_or(Ok(()), Err)
     });
-    assert_eq!(site.client.raftsman(&["job", "logs", "zero"]).ok().len(), 16_002_000);
+    for job in ["urandom", "zero"] {
+        assert_eq!(site.client.raftsman(&["job", "logs", job]).ok().len(), 16_002_000, "{job}");
+    }
 }

@@ -43,16 +43,14 @@ fn settings_reach_containers_and_the_umask_does_not() {
         "volumes": [{"name": "host", "hostPath": host_path}, {"name": "scratch", "emptyDir": {}}],
     });
     let looks = container("main", "umask; ulimit -Sn; stat -c %a / /etc/hosts /mnt /mnt/host .", &mounts);
-    let prints = container("main", "for part in $(seq 10); do seq 200; sleep 0.05; done; echo last", &json!({}));
+    let prints = container("main", "for part in $(seq 20); do seq 200; done; echo last", &json!({}));
     create_all(&client, &[pod("looks", &looks, &spec), pod("prints", &prints, &json!({}))]);
     assert_eq!(client.output("looks"), "0022\n3000\n755\n644\n755\n755\n755\n");
     let pod = client.wait_for_pod("prints", "Succeeded");
     assert_eq!(pod["status"]["podIP"], "127.0.0.5");
     let run = directory.join("data/agent/pods").join(pod["metadata"]["uid"].as_str().unwrap()).join("main/0");
-    let is_log = |name: &String| name.strip_prefix("output.").is_some_and(|number| number.parse::<u32>().is_ok());
-    let names = fs::read_dir(run).unwrap().map(|entry| entry.unwrap().file_name().into_string().unwrap());
-    let logs: Vec<String> = names.filter(is_log).collect();
-    assert!(logs.len() == 2 && !logs.contains(&"output.0".to_owned()), "{logs:?}");
+    let has_file = |number| ["", ".zst"].iter().any(|ending| run.join(format!("output.{number}{ending}")).exists());
+    assert_eq!([0, 1, 2, 3].map(has_file), [true, false, true, true]);
 }
 
 #[test]

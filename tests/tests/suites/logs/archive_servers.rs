@@ -20,11 +20,11 @@ fn another_node_cannot_touch_the_log(members: &Members, server: usize) {
     let (admin, other) = (connect("admin"), connect("node-n2"));
     let request = ListLogRunsRequest { namespace: "team".into(), job: "report".into(), ..Default::default() };
     let run = runtime.block_on(admin.list_log_runs(request)).unwrap().runs.remove(0);
-    let upload = |run| runtime.block_on(other.upload_logs(vec![LogUpload { run: Some(run), log: None }]));
+    let upload = |run| runtime.block_on(other.upload_logs(vec![LogUpload { run: Some(run), ..LogUpload::default() }]));
     assert_eq!(upload(run.clone()).unwrap_err().reason(), "Forbidden");
     let own = LogRun { node: "n2".into(), ..run.clone() };
     // As after a node was renamed: each run gets its own result.
-    let mixed = [run, own.clone()].map(|run| LogUpload { run: Some(run), log: None });
+    let mixed = [run, own.clone()].map(|run| LogUpload { run: Some(run), ..LogUpload::default() });
     let results = runtime.block_on(other.upload_logs(mixed.into())).unwrap();
     assert!(!results[0].retry && results[0].message.contains("forbidden"), "{results:?}");
     assert_has(&results[1].message, "is not on node n2");
@@ -46,7 +46,7 @@ fn another_node_cannot_touch_the_log(members: &Members, server: usize) {
 }
 
 #[test]
-fn logs_outlive_their_node_and_a_missing_server_is_reported() {
+fn logs_outlive_their_node_and_any_one_server() {
     let _turn = LIGHT.take();
     let mut members =
         Members::start_with(Setup { nodes: vec!["n1".into(), "n2".into()], ..Setup::of(Program::Server) });
@@ -57,7 +57,7 @@ fn logs_outlive_their_node_and_a_missing_server_is_reported() {
     site.wait("report", "Failed");
     let (pod, uid) = (site.pod("report", ""), uid_of(&site.client.get("job", "report")));
     let holds = |index: &usize| !archived(&members.data_dir(*index), &uid).is_empty();
-    let holder = until(|| (0..3).find(holds), Option::is_some).unwrap();
+    let holder = until(|| (0..3).filter(holds).collect::<Vec<_>>(), |holders| holders.len() >= 2)[0];
     let site = Site::new(members.admin((holder + 1) % 3, "team"));
     another_node_cannot_touch_the_log(&members, holder);
 
@@ -72,10 +72,10 @@ fn logs_outlive_their_node_and_a_missing_server_is_reported() {
     site.delete("report");
     assert_eq!(site.job_logs(&["report"]).ok(), "one\ntwo\n");
 
+    until(|| site.client.raftsman(&["member", "list", "--check"]).code, |code| *code == Some(0));
     members.kill(holder);
-    let warning = format!("may be incomplete: the log archive of server {} cannot be reached", members.name(holder));
-    let ran = until(|| site.job_logs(&["report"]), |ran| ran.stderr.contains(&warning));
-    assert_has(&ran.fails(1), "could not be listed");
+    let ran = until(|| site.job_logs(&["report"]), |ran| ran.code == Some(0));
+    assert!(ran.stdout == "one\ntwo\n" && !ran.stderr.contains("may be incomplete"), "{ran}");
     site.client.delete("namespace", "team");
     assert_eq!(archived(&members.data_dir(holder), &uid).len(), 1);
     members.restart(holder);
@@ -102,7 +102,9 @@ fn a_joined_server_takes_over_from_a_full_one_and_applies_its_limits() {
     let (oldest, _, newest) = (run("oldest"), run("middle"), run("newest"));
     until(|| archived(&team.data_dir("b"), &oldest), Vec::is_empty);
     assert_eq!(site.job_logs(&["newest", "--tail=1"]).ok(), "end\n");
-    assert_has(&site.job_logs(&["oldest"]).fails(1), "were not archived or have expired");
+    // The node keeps a log with one copy until it learns that the archive has given it up.
+    let gone = until(|| site.job_logs(&["oldest"]), |ran| ran.code != Some(0));
+    assert_has(&gone.fails(1), "were not archived or have expired");
 
     team.start_as("b", &["server", "--log-archive-retention=1s"]);
     until(|| archived(&team.data_dir("b"), &newest), Vec::is_empty);

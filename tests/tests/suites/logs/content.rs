@@ -1,10 +1,9 @@
-//! What a log contains: whole lines, progress, rising timestamps, and a warning where rotation has dropped something.
+//! What a log contains: whole lines, progress, rising timestamps, and a warning where a long log has lost its middle.
 
-use serde_json::json;
 use tests::cluster::Cluster;
 use tests::patience::{eventually, seconds};
 
-use super::{Site, assert_has};
+use super::{Site, archived, assert_has, uid_of, until};
 
 #[test]
 fn a_long_line_is_not_mixed_with_the_other_stream() {
@@ -52,18 +51,47 @@ fn timestamps_rise_strictly_and_select_lines() {
     assert_eq!(site.kubectl_logs(&["job/burst", "--since-time=2200-01-01T00:00:00Z"]).ok(), "");
 }
 
+impl Site {
+    /// Deletes a Job once the archive has its log.
+    fn delete_archived(&self, job: &str) {
+        let uid = uid_of(&self.client.get("job", job));
+        until(|| archived(self.client.data(), &uid).len(), |count| *count == 1);
+        self.delete(job);
+    }
+}
+
 #[test]
-fn all_retained_files_are_read_and_a_dropped_beginning_is_announced() {
+fn two_million_short_lines_are_whole_on_the_node_and_in_the_archive() {
+    let site = Site::new(Cluster::shared("logs-short-lines"));
+    site.submit("long", "echo seed 42; seq 2000000", "");
+    site.wait("long", "Complete");
+    let numbers = (1..=2_000_000).map(|number| format!("{number}\n"));
+    let printed: String = std::iter::once("seed 42\n".to_owned()).chain(numbers).collect();
+    assert!(site.kubectl_logs(&["job/long"]).ok() == printed);
+    site.delete_archived("long");
+    assert!(site.job_logs(&["long"]).ok() == printed);
+    assert_eq!(site.job_logs(&["long", "--tail=1"]).ok(), "2000000\n");
+}
+
+#[test]
+fn a_log_beyond_its_limit_keeps_its_beginning_and_its_end_and_says_what_is_missing() {
     let site = Site::new(Cluster::shared("logs-rotated"));
-    site.submit("chatty", "for n in $(seq 3500); do printf '%016000d\\n' $n; done", "");
+    site.submit("chatty", "for n in $(seq 6700); do printf '%016000d\\n' $n; done", "");
     site.wait("chatty", "Complete");
-    let dropped = "is incomplete: earlier output was dropped by log rotation";
-    let all = site.kubectl_logs(&["job/chatty"]);
-    assert_has(&all.stderr, dropped);
-    let numbers: Vec<u32> = all.ok().lines().map(|line| line.trim_start_matches('0').parse().unwrap()).collect();
-    assert!(numbers.len() > 2600 && numbers.iter().copied().eq(numbers[0]..=3500), "{numbers:?}");
+    let beginning = site.kubectl_logs(&["job/chatty", "--limit-bytes=10600000"]).ok();
+    let notice = beginning.split_once("[raftsman: ").unwrap().1.split_once("]\n").unwrap().0;
+    let numbers: Vec<usize> = notice.split([' ', ',']).filter_map(|word| word.parse().ok()).collect();
+    let [missing, after] = numbers[..] else { panic!("{notice}") };
+    assert!(after >= 10 << 20 && missing < 11 << 20, "{notice}");
     let tail = site.job_logs(&["chatty", "--tail=2"]);
     assert_eq!((tail.stderr.as_str(), tail.code, tail.stdout.len()), ("", Some(0), 32_002));
-    assert_has(&site.job_logs(&["chatty"]).fails(1), dropped);
-    assert_has(&site.grpc(json!({"pod": site.pod("chatty", ""), "limit_bytes": 1})).ok(), dropped);
+
+    site.delete_archived("chatty");
+    let all = site.job_logs(&["chatty"]);
+    assert_eq!(all.code, Some(1));
+    assert_has(&all.stderr, notice);
+    let printed: String = (1..=6700).map(|number| format!("{}{number:04}\n", "0".repeat(15_996))).collect();
+    assert!(all.stdout.starts_with(&printed[..after]) && all.stdout.ends_with(&printed[after + missing..]));
+    // A line that the gap has cut gets a line break.
+    assert!((all.stdout.len() + missing).abs_diff(printed.len()) <= 1);
 }

@@ -57,17 +57,15 @@ fn a_server_is_removed_only_once_the_others_have_its_logs() {
         assert!(fs::metadata(&path).unwrap().modified().unwrap().elapsed().unwrap() >= 20 * DAY, "{path:?}");
     }
 
-    // A server that is down is removed without its logs, which can be recovered from its disk.
+    // A server that is down is removed without a warning, because its logs have second copies.
     team.join_server("d", &[]);
     until(|| site.client.raftsman(&["member", "list"]).stdout, |list| list.matches("follower").count() == 2);
+    until(|| site.client.raftsman(&["member", "list", "--check"]).code, |code| *code == Some(0));
     team.kill("c");
-    assert_has(&until(|| remove("c"), |ran| ran.code == Some(0)).stderr, &["no longer available", "log-archive"]);
-    for path in archived(&team.data_dir("c"), &uid) {
-        let copy = team.data_dir("d").join(path.strip_prefix(team.data_dir("c")).unwrap());
-        fs::create_dir_all(copy.parent().unwrap()).unwrap();
-        fs::copy(path, copy).unwrap();
-    }
+    let removal = until(|| remove("c"), |ran| ran.code == Some(0));
+    assert!(!removal.stderr.contains("no longer available"), "{}", removal.stderr);
     until(|| site.job_logs(&["old"]).stdout == expected, |is_equal| *is_equal);
+    until(|| archived(&team.data_dir("d"), &uid).len(), |count| *count == 2);
 }
 
 #[test]

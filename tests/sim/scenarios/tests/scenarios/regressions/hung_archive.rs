@@ -6,7 +6,6 @@ use std::time::{Duration, Instant};
 use serde_json::json;
 use tests::cluster::Client;
 use tests::patience::seconds;
-use tests::process::assert_has;
 use tests::sim::scenario;
 use tests::simulated::job;
 use tests::team::Team;
@@ -30,7 +29,7 @@ fn with_frozen_server() -> Team {
 
 fn time_to_print_logs(client: &Client) -> Duration {
     let (begun, logs) = (Instant::now(), client.raftsman(&["job", "logs", "prints"]));
-    assert_has(&logs.stderr, &["log archive of server c cannot be reached"]);
+    assert!(!logs.stderr.contains("may be incomplete"), "the others have copies: {}", logs.stderr);
     assert_eq!(logs.ok(), "result\n");
     begun.elapsed()
 }

@@ -8,6 +8,7 @@ mod history_filters;
 mod job_history;
 mod job_policies;
 mod job_timers;
+mod log_copies;
 mod placement;
 mod queue_answers;
 mod queue_jobs;
