@@ -1,4 +1,5 @@
 //! The log archive: keeps the logs of Jobs' containers after their Pods and nodes are gone. No log goes through Raft.
+//! `docs/internals/logs.md` has the design.
 //!
 //! ```text
 //!  agent ──upload──▶ store (a directory of this server, or a bucket) ◀── retention
