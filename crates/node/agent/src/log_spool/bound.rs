@@ -63,11 +63,21 @@ impl LogSpool {
     /// Under disk pressure: drops entries of this much. Returns what that has freed. The logs of the entries that their Pods
     /// still have can then be reclaimed from there. Blocking.
     pub fn shed(&self, needed: Size) -> Size {
+        self.shed_among(self.entries(), needed)
+    }
+
+    /// The same, but only logs that a server has. Blocking.
+    pub fn shed_stored(&self, needed: Size) -> Size {
+        let mut entries = self.entries();
+        entries.retain(|entry| entry.is_stored);
+        self.shed_among(entries, needed)
+    }
+
+    fn shed_among(&self, mut entries: Vec<Entry>, needed: Size) -> Size {
         let weight = |entry: &Entry| if needed.bytes > 0 { bytes(entry) } else { entry.size.files };
         let mut total = Size::default();
         let mut freed = Size::default();
         let mut dropped = 0;
-        let mut entries = self.entries();
         // The order within each namespace.
         entries.sort_by_cached_key(|entry| (!self.frees_space(entry), !entry.is_success, entry.finished_ns));
         for entry in fair_order(entries, weight) {

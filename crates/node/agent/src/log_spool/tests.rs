@@ -245,6 +245,9 @@ fn a_log_with_one_copy_stays_but_is_no_backlog_and_is_dropped_first() {
 
     spool.set_end_reason("kept", EndReason::Continued);
     assert_eq!((waiting(&spool).len(), spool.metrics.single_copy.get()), (3, 0));
+    spool.note_stored(&entry(&spool, "new"));
+    assert_eq!(spool.shed_stored(Size { bytes: u64::MAX, files: 0 }).bytes, LOG_BYTES);
+    assert_eq!(waiting(&spool), ["kept", "old"]);
 }
 
 #[test]

@@ -57,7 +57,8 @@ pub fn free_archived(pods: &Path, spool: &LogSpool, needed: Size, is_unfinished:
         let run = pods.join(&id.pod_uid).join(&id.container).join(id.number.to_string());
         run.join(LOG_RUN_DONE).exists() && (is_unfinished(&id.pod_uid) || spool.is_done_with(&id.pod_uid))
     };
-    reclaim(pods, needed, &is_unfinished, |id| spool.holds(id) || !is_archived(id))
+    let archived = |rest| reclaim(pods, rest, &is_unfinished, |id| spool.holds(id) || !is_archived(id));
+    in_steps(needed, [&archived, &|rest| spool.shed_stored(rest), &archived])
 }
 
 /// What [`free`] could free at most. `spool` is the directory of the log spool. Blocking.
@@ -84,7 +85,11 @@ pub fn size(pods: &Path, spool: &Path, is_unfinished: impl Fn(&str) -> bool) -> 
 /// Removes logs until `needed` is freed or none is left, and returns what was freed. Blocking.
 pub fn free(pods: &Path, spool: &LogSpool, needed: Size, is_unfinished: impl Fn(&str) -> bool) -> Size {
     let unspooled = |rest| reclaim(pods, rest, &is_unfinished, |id| spool.holds(id));
-    let steps: [&dyn Fn(Size) -> Size; 3] = [&unspooled, &|rest| spool.shed(rest), &unspooled];
+    in_steps(needed, [&unspooled, &|rest| spool.shed(rest), &unspooled])
+}
+
+/// Each step gets what is still needed, and returns what it has freed.
+fn in_steps(needed: Size, steps: [&dyn Fn(Size) -> Size; 3]) -> Size {
     let mut freed = Size::default();
     for step in steps {
         if !covers(freed, needed) {
