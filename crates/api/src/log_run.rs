@@ -1,14 +1,30 @@
 //! Describes a container run of a Job's Pod, in the same way on nodes, servers and clients.
 
+use proto::batch_v1::{Job, JobStatus};
 use proto::core_v1::{Node, Pod};
+use proto::meta_v1::ObjectMeta;
 use proto::raftsman_v1::LogRun;
 
 use crate::indexes::INDEX;
 use crate::meta::Object;
 use crate::pod_end::EndReason;
-use crate::{condition, node_features};
+use crate::time::Instant;
+use crate::{condition, job_state, node_features};
 
 pub(crate) const DEFAULT_CONTAINER: &str = "kubectl.kubernetes.io/default-container";
+
+/// Stands for a Job that a restore has forgotten, and of which only logs are left.
+pub fn orphaned_job(namespace: &str, name: &str, uid: &str, now: Instant) -> Job {
+    let metadata = ObjectMeta {
+        namespace: namespace.to_owned(),
+        name: name.to_owned(),
+        uid: uid.to_owned(),
+        ..Default::default()
+    };
+    let mut job = Job { metadata: Some(metadata), ..Job::default() };
+    job.status = Some(JobStatus { conditions: vec![job_state::end_by_deletion(&job, now)], ..JobStatus::default() });
+    job
+}
 
 /// The condition of a finished Pod with a log of which the archive may take only a part.
 pub const EXCEEDS_ARCHIVE: &str = "LogExceedsArchive";
@@ -46,7 +62,7 @@ pub fn keeps_logs(node: &Node) -> bool {
 }
 
 /// How many of the Job's Pods have failed, including those that its podFailurePolicy ignored.
-pub fn failed_pods(job: &proto::batch_v1::Job) -> usize {
+pub fn failed_pods(job: &Job) -> usize {
     let Some(status) = &job.status else { return 0 };
     let grouped = status.failures.iter().map(|group| group.pods).fold(0, i32::saturating_add);
     usize::try_from(grouped.max(status.failed)).unwrap_or(0)
@@ -87,7 +103,7 @@ pub fn has_failed(run: &LogRun) -> bool {
 
 /// How many finished Pods the Job has counted at least, with those that it requeued after a node failure, whose logs are the most
 /// likely to be lost. A retry starts with the successes of the Job that it continues.
-pub fn counted_pods(job: &proto::batch_v1::Job) -> usize {
+pub fn counted_pods(job: &Job) -> usize {
     let Some(status) = &job.status else { return 0 };
     let succeeded = if status.retry_of.is_empty() { status.succeeded } else { 0 };
     let requeued = status.incidents.iter().filter(|incident| incident.reason == crate::requeue::NODE_FAILURE);

@@ -308,11 +308,7 @@ fn backends(config: &Config, metrics: &Metrics) -> Result<Backends, Error> {
     });
     let metrics = &mut config.metrics.lock();
     let files = Files::new(handles.clone(), authorizer.clone(), config.files.clone(), metrics);
-    let files_space = {
-        let files = files.clone();
-        move || files.space()
-    };
-    let log_archive = LogArchive::new(handles, authorizer, agents, config.log_archive.clone(), files_space, metrics);
+    let log_archive = LogArchive::new(handles, authorizer, agents, config.log_archive.clone(), files.clone(), metrics);
     registry.agents.fall_back_to(&log_archive);
     Ok(Backends {
         files,

@@ -11,6 +11,7 @@
 //!  /registry/raftsman.io/default-storage-class   the class `local` has been created
 //!  /registry/raftsman.io/files/...           the records of uploads and results (model::bundle)
 //!  /registry/raftsman.io/file-evictions/...  those that were deleted to make room (apiserver_files)
+//!  /registry/raftsman.io/orphaned-logs/...   the Jobs with archived logs that a restore has forgotten (apiserver_files)
 //!  /raftsman.io/history/...                  Job records and their templates (job_record::keys)
 //!  /raftsman.io/usage/...                    accounting (storage::usage)
 //!  /registry/raftsman.io/webhooks/NAME       a webhook

@@ -14,7 +14,7 @@ use apiserver_core::model::context::RequestContext;
 use apiserver_core::model::strategy;
 use apiserver_core::reconciler::Reconciler;
 use apiserver_core::storage::job_record::BATCH;
-use apiserver_core::storage::records::{Record, Transaction};
+use apiserver_core::storage::records::{self, Record, Transaction};
 use proto::raftsman_v1::{BundleIndex, DeleteFilesRequest};
 use tokio::time::Instant;
 
@@ -24,6 +24,7 @@ use super::retention::{self, Action};
 use super::service::{Files, Namespace, SUBJECT, namespaces};
 use super::sharing::heirs;
 use super::uses::{Need, User, Uses};
+use crate::blobs::restored::{self, OrphanedLogs};
 
 const INTERVAL_MIN: Duration = Duration::from_secs(1);
 const INTERVAL_MAX: Duration = Duration::from_secs(3600);
@@ -73,6 +74,9 @@ impl Files {
         self.authorize(ctx, "delete", namespace, id)?;
         self.handles.caches.consistent().await?;
         let namespace = self.namespace(namespace)?;
+        if let Some(job_uid) = id.strip_prefix(restored::LOGS_ID_PREFIX) {
+            return self.give_up_logs(&restored::logs_key(&namespace.uid, job_uid), id).await;
+        }
         let stored = || {
             Vec::from_iter(self.records(&namespace.uid, id).into_iter().filter(|it| Id::of_key(&it.key).group == id))
         };
@@ -101,6 +105,13 @@ impl Files {
             }
         }
         Err(status::conflict(SUBJECT, id, "it is being written; try again"))
+    }
+
+    /// Orphaned logs then cannot be read, and expire like those of any Job without a record.
+    async fn give_up_logs(&self, key: &str, id: &str) -> Result<u64, StatusError> {
+        let found = records::get::<OrphanedLogs>(&self.handles.caches, key)?;
+        let found = found.ok_or_else(|| status::not_found(SUBJECT, id))?;
+        self.erase(std::slice::from_ref(&found)).await.map(|()| found.value.bytes)
     }
 
     /// Deletes records, unless they have changed or an object has begun to name them.

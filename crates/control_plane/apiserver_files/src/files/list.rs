@@ -27,6 +27,7 @@ use super::outdated;
 use super::retention::{Kind, groups};
 use super::service::{Files, namespaces};
 use super::uses::Uses;
+use crate::blobs::restored::{self, OrphanedLogs};
 
 const PAGE: usize = 2000;
 /// The indexes of a page that has several entries for each.
@@ -91,6 +92,18 @@ fn stored_files(group: &[Record<Bundle>], uses: &Uses) -> StoredFiles {
     }
 }
 
+fn stored_logs(record: Record<OrphanedLogs>) -> StoredFiles {
+    StoredFiles {
+        id: format!("{}{}", restored::LOGS_ID_PREFIX, restored::split_logs_key(&record.key).1),
+        r#type: "Logs".to_owned(),
+        name: record.value.job,
+        bytes: record.value.bytes,
+        time: chrono::DateTime::from_timestamp_millis(record.value.time).map(time::to_time),
+        orphaned: true,
+        ..StoredFiles::default()
+    }
+}
+
 /// The first page of `items`, and the token of the item after it.
 fn page<T>(mut items: impl Iterator<Item = T>, size: usize, token: impl Fn(T) -> String) -> (Vec<T>, String) {
     (items.by_ref().take(size).collect(), items.next().map(token).unwrap_or_default())
@@ -121,7 +134,11 @@ impl Files {
         let namespace = self.namespace(&request.namespace)?;
         let (records, uses) = (self.records(&namespace.uid, ""), Uses::find(&self.handles, &namespace).await?);
         let items = groups(&records).map(|group| stored_files(group, &uses)).filter(|item| item.id >= request.page);
-        let (items, next_page) = page(items, PAGE, |item| item.id);
+        let logs = restored::orphaned_logs(&self.handles.caches, &namespace.uid);
+        let logs = logs.into_iter().map(stored_logs).filter(|item| item.id >= request.page);
+        let mut items: Vec<StoredFiles> = items.take(PAGE + 1).chain(logs).collect();
+        items.sort_by(|a, b| a.id.cmp(&b.id));
+        let (items, next_page) = page(items.into_iter(), PAGE, |item| item.id);
         let used_bytes = records.iter().map(|record| record.value.charged()).sum();
         let warnings = self.latest_evictions(&namespace.uid);
         Ok(ListFilesResponse { items, next_page, used_bytes, limit_bytes: self.quota(&namespace.name), warnings })

@@ -1,6 +1,7 @@
 //! Keeps this server's store equal to the records: fetches what it lacks, and removes what has been deleted.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use api::status::StatusError;
@@ -10,7 +11,7 @@ use apiserver_core::storage::records::{self, Record};
 use tokio::time::Instant;
 
 use super::copies;
-use super::objects::Objects;
+use super::objects::{OBJECT_BYTES_MAX, Objects};
 use super::replica::Copied;
 use super::service::Files;
 
@@ -98,6 +99,9 @@ impl Mirror<'_> {
         let mut due = Vec::from_iter(records.iter().filter(|it| it.value.state != State::Open && !self.is_checked(it)));
         due.sort_by_cached_key(|it| (self.failed.get(&it.value.directory).copied(), std::cmp::Reverse(it.revision)));
         let is_done = self.copy(&due, now + PASS_TIME).await;
+        let failed = due.iter().filter(|record| self.failed.contains_key(&record.value.directory));
+        self.files.disk.backlog_bytes.store(failed.map(|record| record.value.charged()).sum(), Ordering::Relaxed);
+        let is_done = self.files.relieve(OBJECT_BYTES_MAX, is_done).await;
         self.record_copies(&records).await?;
         if !matches!(is_done, Ok(false)) {
             self.recount(&records).await?;

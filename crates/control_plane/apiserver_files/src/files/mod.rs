@@ -11,6 +11,7 @@ pub mod backup;
 mod copies;
 mod deletion;
 mod dependents;
+mod disk;
 mod eviction;
 mod fallback;
 mod gangs;

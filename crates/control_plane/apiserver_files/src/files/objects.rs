@@ -107,6 +107,12 @@ impl Objects {
         Ok(self.root()?.join(directory))
     }
 
+    /// Where the directories of the bundles are. `None` for a bucket.
+    pub fn path(&self) -> Result<Option<std::path::PathBuf>, StatusError> {
+        let root = self.root()?;
+        Ok(self.store.directory().map(|top| top.join(root.as_ref())))
+    }
+
     pub fn space(&self) -> Option<Space> {
         self.store.space(|total| free_space_floor(self.min_free_bytes, total, self.handles.history.store_quota()))
     }

@@ -231,8 +231,8 @@ impl Files {
         caches.reached(request.revision).await?;
         let record = records::get::<Bundle>(caches, &request.key)?.filter(|record| record.key.starts_with(PREFIX));
         let record = record.ok_or_else(|| status::failure(404, "NotFound", "the bundle has been deleted"))?;
-        let copied = self.copy(objects, &record, Some(&request.source), Some(Instant::now() + REPLICATE_TIME)).await?;
-        match copied {
+        let copied = self.copy(objects, &record, Some(&request.source), Some(Instant::now() + REPLICATE_TIME)).await;
+        match self.relieve(record.value.charged(), copied).await? {
             Copied::Complete => objects.sync(&record.value.directory).await.map(|()| true),
             Copied::Unfinished => Ok(false),
             Copied::Lost => Err(status::service_unavailable("no server has provided all of the bundle")),

@@ -6,14 +6,8 @@ use apiserver_core::job_lookup;
 use apiserver_core::model::context::RequestContext;
 use proto::raftsman_v1::CheckedJob;
 
-use super::retention::GUARANTEED_TIME;
 use super::service::Files;
-
-/// A restore forgets newer Jobs, and a newer snapshot may yet bring them back. It raises the revision to the time in
-/// microseconds. `now` is in Unix milliseconds.
-fn is_recently_restored(revision: i64, now: i64) -> bool {
-    now - revision / 1000 < GUARANTEED_TIME
-}
+use crate::blobs::restored;
 
 impl Files {
     /// The UIDs of those Jobs that neither exist nor have a record in the history.
@@ -24,7 +18,7 @@ impl Files {
         }
         let handles = &self.handles;
         handles.caches.consistent().await?;
-        if is_recently_restored(handles.caches.revision(), self.now()) {
+        if restored::is_recent(handles.caches.revision(), self.now()) {
             return Ok(Vec::new());
         }
         jobs.retain(|job| {
@@ -37,17 +31,5 @@ impl Files {
             namespace_uid.is_some_and(|uid| handles.history.entry(&uid, &job.name, &job.uid, handles.now()).is_some())
         };
         Ok(jobs.into_iter().filter(|job| !has_record(job)).map(|job| job.uid).collect())
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn no_job_counts_as_gone_in_the_month_after_a_restore() {
-        let now = 1_800_000_000_000;
-        let revisions = [5_000_000, (now - 1000) * 1000, (now - GUARANTEED_TIME) * 1000];
-        assert_eq!(revisions.map(|revision| is_recently_restored(revision, now)), [false, true, false]);
     }
 }

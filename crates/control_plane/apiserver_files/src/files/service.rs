@@ -15,6 +15,7 @@ use proto::core_v1::Event;
 use proto::raftsman_v1::BundleIndex;
 use tokio::sync::broadcast;
 
+use super::disk::SharedDisk;
 use super::ledger::Ledger;
 use super::metrics::Metrics;
 use super::objects::Objects;
@@ -39,6 +40,7 @@ pub struct Files {
     /// Held while room is made, so that concurrent requests do not each delete for the same shortage.
     pub(super) evicting: tokio::sync::Mutex<()>,
     pub(super) ledger: Ledger,
+    pub(crate) disk: SharedDisk,
     /// Whether this server has looked for the checkpoints that a restore has forgotten.
     pub(super) is_recovered: tokio::sync::watch::Sender<bool>,
     pub(super) events: broadcast::Sender<Event>,
@@ -70,6 +72,7 @@ impl Files {
             last_source: Mutex::default(),
             evicting: tokio::sync::Mutex::default(),
             ledger: Ledger::default(),
+            disk: SharedDisk::default(),
             is_recovered: tokio::sync::watch::Sender::new(false),
             events: broadcast::Sender::new(EVENTS_QUEUED),
             cpus: tokio::sync::Semaphore::new(std::thread::available_parallelism().map_or(1, usize::from).div_ceil(2)),

@@ -156,8 +156,8 @@ impl Files {
         if objects.get(&bundle.directory, INDEX).await?.is_none() {
             let description =
                 Description { key: key(&namespace.uid, &id), bundle: bundle.clone(), is_anonymous: false };
-            self.or_elsewhere(objects.put(&bundle.directory, INDEX, orphans::labelled(&index, &description)).await)
-                .await?;
+            let object = orphans::labelled(&index, &description);
+            self.or_elsewhere(object.len() as u64, objects.put(&bundle.directory, INDEX, object).await).await?;
         }
         let missing = self.missing(&namespace.uid, &bundle, &index).await?.ok_or_else(begin_again)?;
         Ok(progress(&id, missing.into_values(), false))
@@ -230,9 +230,9 @@ impl Files {
         self.objects.as_ref()?.space()
     }
 
-    /// A full disk is not final while two other servers could hold the copies.
-    async fn or_elsewhere(&self, outcome: Result<(), StatusError>) -> Result<(), StatusError> {
-        match outcome {
+    /// A disk that lacks room for `bytes` is not final while it is freed, or while two other servers could hold the copies.
+    async fn or_elsewhere(&self, bytes: u64, outcome: Result<(), StatusError>) -> Result<(), StatusError> {
+        match self.relieve(bytes, outcome).await {
             Err(full) if full.reason() == files::FULL && self.other_locations().await.len() >= 2 => {
                 Err(status::service_unavailable(full.message()).caused_by(files::FULL))
             }
@@ -254,7 +254,7 @@ impl Files {
             let room = self.make_room(&Incoming { namespace, id, bundle: &new, index, old: old.as_ref() }).await?;
             sharing = room.sharing;
             (new.shared, new.has_links) = (sharing.bytes, !sharing.links.is_empty());
-            self.or_elsewhere(self.own_objects()?.require_space(new.charged())).await?;
+            self.or_elsewhere(new.charged(), self.own_objects()?.require_space(new.charged())).await?;
             new.displaced = room.displaced;
         }
         let (records, key, new) = (self.handles.records(), key(&namespace.uid, id), &new);
@@ -334,7 +334,7 @@ impl Files {
         if may_be_shared && objects.get(&record.value.directory, &name).await?.is_some() {
             return Ok(());
         }
-        self.or_elsewhere(objects.put(&record.value.directory, &name, frame).await).await
+        self.or_elsewhere(frame.len() as u64, objects.put(&record.value.directory, &name, frame).await).await
     }
 
     pub async fn seal(&self, ctx: &RequestContext, at: &BundleRef) -> Result<BundleProgress, StatusError> {

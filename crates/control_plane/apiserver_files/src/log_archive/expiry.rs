@@ -10,7 +10,7 @@ use apiserver_core::model::resource::resource_of;
 use apiserver_core::storage::handles::Handles;
 use proto::batch_v1::Job;
 
-use crate::blobs::Config;
+use crate::blobs::{Config, restored};
 
 const DEFAULT_AGE: Duration = Duration::from_secs(30 * 24 * 3600);
 
@@ -45,8 +45,8 @@ impl Expiry {
     }
 }
 
-/// Those that exist or have a record.
-async fn known_jobs(handles: &Handles) -> Result<HashSet<Arc<str>>, StatusError> {
+/// Those that exist, have a record, or have orphaned logs.
+pub async fn known_jobs(handles: &Handles) -> Result<HashSet<Arc<str>>, StatusError> {
     let revision = handles.caches.consistent().await?;
     let live = handles.caches.kind(resource_of::<Job>()).view("", 0).objects;
     let mut uids: HashSet<Arc<str>> = live.into_iter().map(|job| Arc::from(job.uid())).collect();
@@ -55,6 +55,8 @@ async fn known_jobs(handles: &Handles) -> Result<HashSet<Arc<str>>, StatusError>
     for namespace in handles.history.index().namespaces.values() {
         uids.extend(namespace.records.values().map(|record| record.uid.clone()));
     }
+    let orphans = handles.caches.side.entries(restored::ORPHANED_LOGS);
+    uids.extend(orphans.iter().map(|(key, _)| Arc::from(restored::split_logs_key(key).1)));
     Ok(uids)
 }
 

@@ -97,7 +97,9 @@ impl LogArchive {
 
     async fn add_stored(&self, job: &Job, page: &mut Page<'_>) {
         for stored in self.list_stored(job, page.request).await {
-            page.add(stored.runs.into_iter().map(|run| LogRun { archived: true, ..run }));
+            // An orphan may have moved to another namespace.
+            let located = |run| LogRun { archived: true, namespace: job.namespace().to_owned(), ..run };
+            page.add(stored.runs.into_iter().map(located));
             page.end_at(stored.last);
             page.warnings.extend(stored.warnings);
         }

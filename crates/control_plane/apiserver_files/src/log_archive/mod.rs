@@ -14,6 +14,7 @@ mod confirm;
 mod copies;
 mod coverage;
 mod directory;
+mod disk;
 mod durable;
 mod expiry;
 pub mod handover;
@@ -23,6 +24,7 @@ mod metrics;
 pub mod missing;
 pub mod name;
 mod object;
+mod orphans;
 mod read;
 mod retention;
 mod sources;
@@ -44,8 +46,13 @@ use crate::blobs::holders;
 pub async fn run(archive: Arc<LogArchive>) {
     tokio::join!(holders::run(&archive.handles, LOG_ARCHIVES, &archive.config, archive.store.as_deref()), async {
         if let Some(store) = &archive.store {
+            let retention = async {
+                Box::pin(orphans::adopt(&archive, store)).await;
+                retention::run(&archive, store).await;
+            };
             tokio::join!(
-                retention::run(&archive.handles, &archive.config, store, &archive.metrics),
+                disk::run(&archive, store),
+                retention,
                 handover::run(&archive, store),
                 Box::pin(copies::run(&archive, store))
             );

@@ -19,8 +19,9 @@ use parking_lot::Mutex;
 
 use super::expiry::{self, Expiry};
 use super::metrics::Metrics;
-use super::name;
+use super::sources::LogArchive;
 use super::store::{self, Store, charge};
+use super::{name, orphans};
 use crate::blobs::Config;
 use crate::blobs::store::cluster_prefix;
 
@@ -84,7 +85,8 @@ impl Survey {
     }
 }
 
-pub async fn run(handles: &Handles, config: &Config, store: &Store, metrics: &Metrics) {
+pub async fn run(archive: &LogArchive, store: &Store) {
+    let LogArchive { handles, config, metrics, .. } = archive;
     let mut namespaces = handles.caches.kind(apiserver_core::model::strategy::namespaces()).subscribe();
     let interval = (expiry::age(config) / 10).min(INTERVAL_MAX);
     let (mut due, mut is_full) = (tokio::time::Instant::now(), false);
@@ -96,7 +98,7 @@ pub async fn run(handles: &Handles, config: &Config, store: &Store, metrics: &Me
         let refusal = Mutex::new(None);
         let pass = async {
             let Ok(cluster) = cluster_prefix(handles) else { return Ok(()) };
-            let sweep = Sweep { handles, config, store, metrics, cluster, refusal: &refusal };
+            let sweep = Sweep { archive, handles, config, store, metrics, cluster, refusal: &refusal };
             sweep.delete_namespaces().await?;
             if is_full || started >= due {
                 (due, is_full) = (started, false);
@@ -122,6 +124,7 @@ pub async fn run(handles: &Handles, config: &Config, store: &Store, metrics: &Me
 }
 
 struct Sweep<'a> {
+    archive: &'a LogArchive,
     handles: &'a Handles,
     config: &'a Config,
     store: &'a Store,
@@ -143,6 +146,7 @@ impl Sweep<'_> {
         let namespaces = self.handles.caches.kind(apiserver_core::model::strategy::namespaces()).view("", 0).objects;
         let existing: HashSet<String> = namespaces.iter().map(|namespace| namespace.uid()).collect();
         self.store.evicted.lock().retain(|uid, _| existing.contains(uid));
+        orphans::forget_deleted(self.handles, &existing).await?;
         for prefix in &prefixes {
             if prefix.filename().is_some_and(|uid| !existing.contains(uid)) {
                 self.visit(prefix, |_| Some("namespace")).await?;
@@ -156,13 +160,14 @@ impl Sweep<'_> {
         let expiry = Expiry::read(self.handles, self.config).await;
         let expired = expiry.before;
         let uploaded = self.store.uploaded.load(Ordering::Relaxed);
-        let is_over = excess(self.config, self.store.bytes.load(Ordering::Relaxed), self.store.free_bytes()).is_some();
+        let missing = self.archive.share_shortage(self.store).await;
+        let is_over = excess(self.config, self.store.bytes.load(Ordering::Relaxed), missing).is_some();
         if self.store.has_backdated.swap(false, Ordering::Relaxed) {
             *survey = Survey::default();
         }
         if is_over || !survey.is_current(self.config, expired, uploaded) {
             let horizon = expired + (expiry::age(self.config) / 10).min(SURVEY_AGE_MAX);
-            let mut usages = self.sweep_all(&expiry).await?;
+            let mut usages = self.sweep_all(&expiry, missing).await?;
             // The next survey finds those that lose their record meanwhile.
             usages.values_mut().for_each(|jobs| jobs.retain(|job, _| !expiry.keeps(job)));
             *survey = Survey::new(&usages, horizon, uploaded);
@@ -177,7 +182,7 @@ impl Sweep<'_> {
     }
 
     /// Returns what the archive held before the size limits were applied.
-    async fn sweep_all(&self, expiry: &Expiry) -> Result<Usages, Error> {
+    async fn sweep_all(&self, expiry: &Expiry, missing: u64) -> Result<Usages, Error> {
         if let Some(dir) = self.store.directory().map(|dir| dir.join(self.cluster.as_ref())) {
             threads::blocking(move || remove_interrupted_writes(&dir, 2)).await.ok();
         }
@@ -199,12 +204,16 @@ impl Sweep<'_> {
             };
             None
         });
-        let (before, usages) = (before.saturating_sub(deleted.await?), usages.into_inner());
+        let deleted = deleted.await?;
+        let before = before.saturating_sub(deleted);
+        let usages = usages.into_inner();
         let bytes = usages.values().flat_map(BTreeMap::values).map(|usage| usage.bytes).sum();
         // Keeps the uploads during the listing.
         self.adjust(|current| current.saturating_sub(before) + bytes);
         self.store.is_measured.store(true, Ordering::Relaxed);
-        let Some((excess, reason)) = excess(self.config, bytes, self.store.free_bytes()) else { return Ok(usages) };
+        let Some((excess, reason)) = excess(self.config, bytes, missing.saturating_sub(deleted)) else {
+            return Ok(usages);
+        };
         for (namespace, job, mut left) in choose(&usages, excess) {
             let objects = self.store.logs(&self.cluster.clone().join(namespace).join(job)).await?;
             let objects: Vec<ObjectMeta> = objects.try_collect().await.map_err(|error| self.store.error(&error))?;
@@ -282,11 +291,10 @@ fn by_run(objects: Vec<ObjectMeta>) -> Vec<Vec<ObjectMeta>> {
     runs
 }
 
-/// How many bytes to delete from an archive of this size, and why. It makes room beyond the limit, so that sweeps stay rare.
-fn excess(config: &Config, bytes: u64, free_bytes: Option<u64>) -> Option<(u64, &'static str)> {
+/// How many bytes to delete from an archive of this size whose disk is `missing` some, and why.
+/// It makes room beyond the limit, so that sweeps stay rare.
+fn excess(config: &Config, bytes: u64, missing: u64) -> Option<(u64, &'static str)> {
     let over_size = (bytes > config.max_bytes).then(|| (bytes - config.max_bytes / 10 * 9, "size"));
-    let wanted_free = config.min_free_bytes.saturating_add(container_log::packed::UPLOAD_BYTES_MAX as u64);
-    let missing = free_bytes.map_or(0, |free| wanted_free.saturating_sub(free));
     // If something else has filled the disk, deleting every log would not even make room for new ones.
     let over_disk = (missing > 0 && missing < bytes).then(|| (missing + (bytes - missing) / 10, "disk"));
     over_size.max(over_disk)
@@ -359,13 +367,11 @@ mod tests {
     #[test]
     fn a_disk_that_something_else_has_filled_does_not_empty_the_archive() {
         const GIB: u64 = 1 << 30;
-        let config = Config { max_bytes: 10 * GIB, min_free_bytes: 2 * GIB, ..Config::default() };
-        assert_eq!(excess(&config, 10 * GIB, Some(3 * GIB)), None);
-        assert_eq!(excess(&config, 11 * GIB, None), Some((2 * GIB, "size")));
-        assert!(
-            matches!(excess(&config, 5 * GIB, Some(GIB)), Some((bytes, "disk")) if (GIB..2 * GIB).contains(&bytes))
-        );
-        assert_eq!(excess(&config, GIB / 2, Some(GIB)), None);
+        let config = Config { max_bytes: 10 * GIB, ..Config::default() };
+        assert_eq!(excess(&config, 10 * GIB, 0), None);
+        assert_eq!(excess(&config, 11 * GIB, 0), Some((2 * GIB, "size")));
+        assert!(matches!(excess(&config, 5 * GIB, GIB), Some((bytes, "disk")) if (GIB..2 * GIB).contains(&bytes)));
+        assert_eq!(excess(&config, GIB / 2, GIB), None);
     }
 
     #[test]

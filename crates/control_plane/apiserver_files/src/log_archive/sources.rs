@@ -24,6 +24,7 @@ use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
 use super::copies::{Copier, LogCopies};
+use super::disk::FilesFloor;
 use super::list_timeouts::ListTimeouts;
 use super::metrics::Metrics;
 use super::store::{self, Listing, Object, Store};
@@ -31,6 +32,7 @@ use super::{name, object};
 use crate::blobs::holders::{self, Holder};
 use crate::blobs::store::cluster_prefix;
 use crate::blobs::{Config, Space};
+use crate::files::Files;
 
 pub(super) const NAME: &str = "the log archive";
 /// Objects that are being fetched at once.
@@ -56,8 +58,9 @@ pub struct LogArchive {
     pub(super) authorizer: Authorizer,
     pub(super) agents: Arc<Agents>,
     pub(super) config: Config,
-    /// The free space of this server's directory of files, which may be on the same disk.
-    pub(super) files_space: Arc<dyn Fn() -> Option<Space> + Send + Sync>,
+    /// They may be on the same disk.
+    pub(super) files: Arc<Files>,
+    pub(super) files_floor: FilesFloor,
     pub(super) store: Option<Store>,
     pub(super) metrics: Metrics,
     pub(super) fetches: Semaphore,
@@ -75,7 +78,7 @@ impl LogArchive {
         authorizer: Authorizer,
         agents: Arc<Agents>,
         config: Config,
-        files_space: impl Fn() -> Option<Space> + Send + Sync + 'static,
+        files: Arc<Files>,
         metrics: &mut prometheus_client::registry::Registry,
     ) -> Arc<LogArchive> {
         Arc::new_cyclic(|this| LogArchive {
@@ -85,7 +88,8 @@ impl LogArchive {
             agents,
             store: config.backend.clone().map(Store::new),
             config,
-            files_space: Arc::new(files_space),
+            files,
+            files_floor: FilesFloor::default(),
             metrics: Metrics::register(metrics),
             fetches: Semaphore::new(FETCHES_MAX),
             read_bytes: Arc::new(Semaphore::new(READ_BYTES_MAX)),
@@ -106,7 +110,7 @@ impl LogArchive {
         self.store.as_ref()?.space(|_| self.config.min_free_bytes)
     }
 
-    /// The live Job, or what the history has of it, if the caller may get it.
+    /// The live Job, or what the history or its orphaned logs have of it, if the caller may get it.
     pub async fn find_job(
         &self,
         ctx: &RequestContext,
@@ -114,7 +118,10 @@ impl LogArchive {
         name: &str,
         uid: &str,
     ) -> Result<Job, StatusError> {
-        Ok(job_lookup::find(&self.handles, &self.authorizer, ctx, namespace, name, uid).await?.job)
+        match job_lookup::find(&self.handles, &self.authorizer, ctx, namespace, name, uid).await {
+            Err(error) if error.is_not_found() => self.orphaned_job(namespace, name, uid).ok_or(error),
+            found => Ok(found?.job),
+        }
     }
 
     /// Checks `get pods/log` for this Pod; for all Pods of the namespace if `name` is empty.

@@ -264,13 +264,6 @@ impl LogArchive {
         }
     }
 
-    /// Why the disk cannot take `bytes` more.
-    pub(super) fn disk_shortage(&self, bytes: u64) -> Option<String> {
-        let shortage = self.space().filter(|space| !space.fits(bytes))?.shortage(bytes);
-        let name = &self.config.name;
-        Some(format!("the disk of server {name} has less free space than --log-archive-min-free: {shortage}"))
-    }
-
     /// For an upload or its second copy.
     pub(super) fn require_room(&self, store: &Store, bytes: u64) -> Result<(), StatusError> {
         let (name, max_bytes) = (&self.config.name, self.config.max_bytes);

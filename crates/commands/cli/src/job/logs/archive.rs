@@ -29,10 +29,34 @@ pub async fn find_job(target: &Target<Job>, is_exact: bool, uid: Option<&str>) -
         Err(error) if error.is_not_found() => Some(error),
         Err(error) => return Err(error),
     };
-    match (recorded_job(&target.session, &target.name, is_exact, uid).await, not_found) {
+    let mut recorded = recorded_job(&target.session, &target.name, is_exact, uid).await;
+    if recorded.as_ref().is_err_and(client::Error::is_not_found) {
+        recorded = orphaned_job(&target.session, &target.name, uid).await.map_or(recorded, Ok);
+    }
+    match (recorded, not_found) {
         (Err(error), Some(not_found)) if error.is_not_found() && uid.is_none() => Err(not_found),
         (found, _) => found,
     }
+}
+
+/// A Job that a restore has forgotten, if the archive has its logs.
+async fn orphaned_job(session: &Session, name: &str, uid: Option<&str>) -> Option<Job> {
+    let request = ListLogRunsRequest {
+        namespace: session.namespace.clone(),
+        job: name.to_owned(),
+        uid: uid.unwrap_or_default().to_owned(),
+        limit: 1,
+        ..ListLogRunsRequest::default()
+    };
+    let listed = session.client.list_log_runs(request).await.ok()?;
+    eprintln!(
+        "raftsman: Job {name} is newer than the snapshot from which the cluster was restored; its logs are orphans"
+    );
+    let mut job = log_run::orphaned_job(&session.namespace, name, &listed.job_uid, session.client.now());
+    if listed.runs.first().is_some_and(|run| run.index.is_some()) {
+        job.spec.get_or_insert_default().completion_mode = Some(api::indexes::INDEXED.to_owned());
+    }
+    Some(job)
 }
 
 /// A list of records leaves out the templates.

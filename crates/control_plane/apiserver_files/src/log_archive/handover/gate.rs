@@ -1,7 +1,5 @@
 //! Orders the writes to this server's archive with its handover, so that none is missed.
 
-use std::sync::Arc;
-
 use api::status::{self, StatusError};
 use apiserver_core::model::keys::{LOG_ARCHIVES, LOG_HANDOVERS};
 use apiserver_core::storage::records::{self, Update};
@@ -20,8 +18,6 @@ pub struct Gate {
     pub(super) writes: RwLock<()>,
     /// One batch is received at a time, so that two do not count on the same free space.
     pub(super) receiving: Mutex<()>,
-    /// Held by the thread that examines the directory of files, so that a hung mount blocks only one.
-    pub(super) files_probe: Arc<Mutex<()>>,
 }
 
 impl LogArchive {

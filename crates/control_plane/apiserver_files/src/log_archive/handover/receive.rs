@@ -1,7 +1,5 @@
 //! Fetches logs from a server that is leaving, or whose logs lack a second copy. No log is deleted to make room for them.
 
-use std::os::unix::fs::MetadataExt;
-use std::path::Path;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, UNIX_EPOCH};
@@ -12,8 +10,7 @@ use container_log::packed::UPLOAD_BYTES_MAX;
 use futures::{StreamExt, stream};
 use object_store::path::Path as Key;
 use proto::raftsman_v1::{PeerLogCopy, PeerLogCopyRequest, PeerLogCopyResponse, PeerLogFetchRequest};
-use tokio::sync::{OnceCell, Semaphore};
-use tokio::time::timeout;
+use tokio::sync::Semaphore;
 
 use crate::blobs::holders::{self, Holder};
 use crate::log_archive::confirm::require_batch_size;
@@ -22,7 +19,6 @@ use crate::log_archive::store::{Store, charge};
 use crate::log_archive::{name, object};
 
 const COPIES_AT_ONCE: usize = 8;
-const FILES_DISK_TIMEOUT: Duration = Duration::from_secs(2);
 
 struct Batch<'a> {
     archive: &'a LogArchive,
@@ -34,8 +30,6 @@ struct Batch<'a> {
     source_failure: OnceLock<String>,
     /// One fetch at a time until one succeeds, because attempts to connect time out one after the other.
     fetches: Semaphore,
-    /// Whether the logs and the files are on one disk.
-    shares_disk: OnceCell<bool>,
 }
 
 impl LogArchive {
@@ -86,6 +80,7 @@ impl LogArchive {
         let _writing = self.begin_write(store).await?;
         let mut source = self.other_locations().await.concat();
         source.retain(|holder| holder.location == request.source);
+        self.measure_files_floor(store).await;
         let batch = Batch {
             archive: self,
             store,
@@ -93,7 +88,6 @@ impl LogArchive {
             reserved: AtomicU64::new(0),
             source_failure: OnceLock::new(),
             fetches: Semaphore::new(1),
-            shares_disk: OnceCell::new(),
         };
         let copies: Vec<_> = request.logs.iter().map(|log| batch.copy(log)).collect();
         let outcomes: Vec<_> = stream::iter(copies).buffered(COPIES_AT_ONCE).collect().await;
@@ -118,7 +112,7 @@ impl Batch<'_> {
             let bytes = charge(log.bytes);
             let reserved = self.reserved.fetch_add(bytes, Ordering::Relaxed) + bytes;
             let copy = async {
-                self.require_room(reserved).await?;
+                self.require_room(reserved)?;
                 let offered = Bytes::from(self.fetch(log).await?);
                 if size.is_some() && self.has_better(&key, &offered).await {
                     return Ok(());
@@ -161,35 +155,10 @@ impl Batch<'_> {
         whole.ok_or_else(|| status::service_unavailable("a log was changed or deleted while it was copied"))
     }
 
-    /// Why `bytes` more would make this server stop storing files.
-    async fn files_shortage(&self, bytes: u64) -> Option<String> {
-        if !*self.shares_disk.get_or_init(|| self.shares_disk_with_files()).await {
-            return None;
-        }
-        let files = (self.archive.files_space)()?;
-        let name = &self.archive.config.name;
-        (files.fits(0) && !files.fits(bytes)).then(|| {
-            format!("server {name} would have less free space than --files-min-free: {}", files.shortage(bytes))
-        })
-    }
-
-    /// The files may be on a mount that hangs. That is then not the disk of the logs, which has just responded.
-    async fn shares_disk_with_files(&self) -> bool {
-        let Some(logs) = self.store.directory().and_then(device) else { return false };
-        let files_space = self.archive.files_space.clone();
-        let Ok(probe) = self.archive.gate.files_probe.clone().try_lock_owned() else { return false };
-        let files = threads::blocking(move || {
-            let _probe = probe;
-            device(&files_space()?.directory)
-        });
-        matches!(timeout(FILES_DISK_TIMEOUT, files).await, Ok(Ok(Some(files))) if files == logs)
-    }
-
     /// Stricter than for an upload: it stops before the retention would delete logs, or the server would refuse files.
-    async fn require_room(&self, bytes: u64) -> Result<(), StatusError> {
+    fn require_room(&self, bytes: u64) -> Result<(), StatusError> {
         let (config, with_margin) = (&self.archive.config, bytes + UPLOAD_BYTES_MAX as u64);
-        let files_shortage = self.files_shortage(with_margin).await;
-        if let Some(problem) = self.archive.disk_shortage(with_margin).or(files_shortage) {
+        if let Some(problem) = self.archive.disk_shortage(with_margin) {
             return Err(status::service_unavailable(problem));
         }
         if self.store.bytes.load(Ordering::Relaxed) + bytes > config.max_bytes {
@@ -200,9 +169,4 @@ impl Batch<'_> {
         }
         Ok(())
     }
-}
-
-/// The file system of a directory that may not exist yet.
-fn device(directory: &Path) -> Option<u64> {
-    directory.ancestors().find_map(|path| path.metadata().ok()).map(|metadata| metadata.dev())
 }
