@@ -14,7 +14,7 @@ const SAVED_LIMITS: &str = "raftsman.io/retirement-limits";
 
 #[derive(Debug, Subcommand)]
 pub enum RetirementCommand {
-    /// Turn retirement on, or change its limits; logs, results and history stay for their retention, by default 30 days
+    /// Turn retirement on, or change its limits; logs, results and history stay
     #[command(after_help = "Examples:\n  raftsman retirement enable\n  raftsman retirement enable --pods 50000")]
     Enable(EnableArgs),
     /// Keep finished Pods and Jobs until they are deleted

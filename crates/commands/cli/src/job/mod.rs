@@ -117,7 +117,7 @@ pub enum JobCommand {
     Retry(Box<retry::RetryArgs>),
     /// List the Jobs that have finished or were deleted, newest first
     #[command(
-        after_help = "Records outlive their Jobs, by default for 30 days. `job why`, `job logs` and `job retry` \
+        after_help = "Records outlive their Jobs, by default until their space is needed. `job why`, `job logs` and `job retry` \
         work on them too.\n\n\
         Examples:\n  raftsman job history --failed --since 2d\n  raftsman job history --cron nightly -o wide\n  \
         raftsman job history -l team=data --cause OOMKilled --since 2026-12-01 --until 2026-12-07\n  \

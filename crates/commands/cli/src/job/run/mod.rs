@@ -83,7 +83,7 @@ pub struct RunArgs {
     #[arg(short, long)]
     detach: bool,
     /// Delete the Job when it has finished and its logs have been printed. Its archived logs, its results and its record
-    /// in `job history`, including the values of --env, stay until they expire; pass passwords with --secret
+    /// in `job history`, including the values of --env, stay; pass passwords with --secret
     #[arg(long, conflicts_with = "detach")]
     rm: bool,
     #[command(flatten)]
