@@ -1,10 +1,10 @@
 //! A tenant gets files that are not a result: those of earlier attempts, of running tasks, and of a failed collection.
 
 use serde_json::json;
-use tests::cluster::Cluster;
-use tests::jobs::{ends, pods};
-use tests::patience::{until_ok, wait_for_text, wait_until};
-use tests::process::assert_has;
+use tests::cluster::{Client, Cluster};
+use tests::jobs::pods;
+use tests::patience::{seconds, until_ok, wait_for_text, wait_until};
+use tests::process::{assert_has, text};
 use tests::quotas::quota;
 
 use super::fill_quota;
@@ -87,7 +87,7 @@ fn results_that_wait_for_room_are_reported_and_outlive_a_cancellation() {
     user.run("job download job early --rescue").ok();
 
     user.run("job cancel job").ok();
-    ends(&admin, "job", "Failed");
+    admin.wait_until_gone("job", "job", seconds(120));
     until_ok(|| user.run("job download job late --rescue"));
     assert_eq!(["early/rescue/other", "late/rescue/other"].map(|path| user.read(path)), ["more\n"; 2]);
 }
@@ -106,7 +106,10 @@ fn a_rescue_survives_a_restart_and_goes_with_the_record_of_its_job() {
     admin.kubectl(&["delete", "namespace", "leaving"]).ok();
     cluster.kill_and_restart(&[]);
     wait_until("one is removed", || kept() == 1);
-    until_ok(|| staying.run("job download train --rescue"));
+    // The API has another port now.
+    let directory = staying.path("train");
+    let download = ["job", "download", "train", text(&directory), "--rescue"];
+    until_ok(|| Client::at(&cluster.data(), "staying").raftsman(&download));
     assert_eq!(staying.read("train/rescue/model"), "weights\n");
 }
 

@@ -2,15 +2,20 @@
 //!
 //! ```text
 //!  /registry/raftsman.io/orphaned-logs/NAMESPACE_UID/JOB_UID     the archive has logs of a Job that the snapshot lacked
+//!  /registry/raftsman.io/snapshots/searched/CONTENT/LOCATION     this directory or bucket has been searched for such data
 //! ```
 
+use api::status::StatusError;
 use apiserver_core::storage::cache::Caches;
-use apiserver_core::storage::records::{self, Record};
+use apiserver_core::storage::handles::Handles;
+use apiserver_core::storage::records::{self, Record, Transaction};
 use serde::{Deserialize, Serialize};
 
 pub const ORPHANED_LOGS: &str = "/registry/raftsman.io/orphaned-logs/";
 /// With the Job's UID, it is the ID under which the files of a namespace list its orphaned logs.
 pub const LOGS_ID_PREFIX: &str = "orphan-logs-";
+/// A restore deletes all keys under `snapshots/`.
+const SEARCHED: &str = "/registry/raftsman.io/snapshots/searched/";
 const RECENT_MILLIS: i64 = 30 * 86_400_000;
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -34,6 +39,22 @@ pub fn split_logs_key(key: &str) -> (&str, &str) {
 
 pub fn orphaned_logs(caches: &Caches, namespace_uid: &str) -> Vec<Record<OrphanedLogs>> {
     records::list(caches, &logs_key(namespace_uid, ""))
+}
+
+/// One search of a directory or bucket for what a restore has forgotten. A second one would find what was deleted meanwhile.
+pub struct Search(String);
+
+impl Search {
+    /// `None` if there is nothing to search for. The cache must be current.
+    pub fn due(handles: &Handles, content: &str, location: &str) -> Option<Search> {
+        let key = format!("{SEARCHED}{content}/{location}");
+        let is_recent = is_recent(handles.caches.revision(), handles.now().timestamp_millis());
+        (is_recent && handles.caches.side.get(&key).is_none()).then_some(Search(key))
+    }
+
+    pub async fn finish(self, handles: &Handles) -> Result<(), StatusError> {
+        handles.records().commit(Transaction::default().put(&self.0, &true)).await.map(drop)
+    }
 }
 
 /// A restore forgets newer Jobs, and a newer snapshot may yet bring them back. It raises the revision to the time in

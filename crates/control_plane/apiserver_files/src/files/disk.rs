@@ -44,23 +44,29 @@ struct Search {
 /// Counts what removing directories frees. A file with a link elsewhere, as in a backup, frees nothing.
 #[derive(Default)]
 struct Meter {
-    /// By inode, the links that were seen.
+    /// By inode, the links that have yet to be seen.
     links: HashMap<u64, u64>,
     bytes: u64,
 }
 
 impl Meter {
-    /// Returns whether this server has the directory. Blocking.
-    fn add(&mut self, directory: &Path) -> bool {
-        let Ok(entries) = std::fs::read_dir(directory) else { return false };
-        for file in entries.flatten().filter_map(|entry| entry.metadata().ok()) {
-            let links = self.links.entry(file.ino()).or_default();
-            *links += 1;
-            if *links == file.nlink() {
+    /// Returns the inodes of the directory. Blocking.
+    fn add(&mut self, directory: &Path) -> Vec<u64> {
+        let entries = std::fs::read_dir(directory).into_iter().flatten().flatten();
+        let mut inodes = Vec::new();
+        for file in entries.filter_map(|entry| entry.metadata().ok()) {
+            let links = self.links.entry(file.ino()).or_insert(file.nlink());
+            *links = links.saturating_sub(1);
+            if *links == 0 {
                 self.bytes += file.blocks() * 512;
             }
+            inodes.push(file.ino());
         }
-        true
+        inodes
+    }
+
+    fn frees_any(&self, inodes: &[u64]) -> bool {
+        inodes.iter().any(|inode| self.links[inode] == 0)
     }
 }
 
@@ -71,15 +77,14 @@ fn choose(deleted: &[PathBuf], candidates: &[PathBuf], missing: u64, log_bytes: 
         meter.add(directory);
     }
     let pending = meter.bytes;
-    let mut chosen = Vec::new();
-    for (position, directory) in candidates.iter().enumerate() {
+    let mut seen = Vec::new();
+    for directory in candidates {
         if meter.bytes >= missing {
             break;
         }
-        if meter.add(directory) {
-            chosen.push(position);
-        }
+        seen.push(meter.add(directory));
     }
+    let chosen = (0..seen.len()).filter(|position| meter.frees_any(&seen[*position])).collect();
     let needs_both = pending + log_bytes < missing && meter.bytes + log_bytes >= missing;
     if meter.bytes >= missing || needs_both { (chosen, meter.bytes) } else { (Vec::new(), pending) }
 }
@@ -177,7 +182,7 @@ mod tests {
             (3, 0, vec![0, 2], 3),
             (4, 0, vec![], 1),
             (4, 3, vec![], 1),
-            (4, 1, vec![0, 2, 3], 3),
+            (4, 1, vec![0, 2], 3),
         ] {
             let choice = choose(std::slice::from_ref(&deleted), &candidates, missing * SIZE, logs * SIZE);
             assert_eq!(choice, (expected, freed * SIZE), "{missing} {logs}");

@@ -51,6 +51,13 @@ struct Notice {
     /// Complete results that nobody had released are among `bundles`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     has_old_results: bool,
+    /// When the latest of the bundles was stored, in Unix milliseconds.
+    #[serde(default, skip_serializing_if = "is_default")]
+    stored: i64,
+}
+
+fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+    *value == T::default()
 }
 
 impl Notice {
@@ -63,10 +70,12 @@ impl Notice {
             released: String::new(),
             may_be_retried: false,
             has_old_results: false,
+            stored: 0,
         }
     }
 
     fn add(&mut self, victim: &Record<Bundle>) {
+        self.stored = self.stored.max(victim.value.time);
         if !victim.value.released || victim.value.state != State::Counted {
             self.bundles += 1;
             self.has_old_results |= victim.value.state == State::Counted;
@@ -214,6 +223,13 @@ impl Files {
 
     pub(super) fn latest_evictions(&self, namespace_uid: &str) -> Vec<String> {
         self.notices(Some(namespace_uid)).iter().take(NOTICES_LISTED).map(|it| it.value.message(&it.key)).collect()
+    }
+
+    /// By `resultsId`, when the evicted results of the Jobs with this name were stored.
+    pub(super) fn evictions_of(&self, namespace_uid: &str, name: &str) -> BTreeMap<String, i64> {
+        let notices = self.notices(Some(namespace_uid));
+        let own = notices.iter().filter(|notice| notice.value.kind == Kind::Results && notice.value.name == name);
+        own.map(|notice| (split(&notice.key).1.to_owned(), notice.value.stored)).collect()
     }
 
     /// Turns the error for a Job that is gone into the eviction of its results, if that is what has happened.

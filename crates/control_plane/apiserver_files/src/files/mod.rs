@@ -33,6 +33,7 @@ mod replica;
 mod rescues;
 mod retention;
 mod room;
+mod searches;
 mod service;
 mod sharing;
 mod uses;

@@ -32,9 +32,21 @@ pub(super) fn sort(candidates: &mut [Candidate], first: &str) {
     });
 }
 
-/// Adds the other old results of the victims' Jobs, and the Jobs that are evicted ahead. Both lists are sorted by rank.
+/// The next of the bundles that nobody will miss, if some of those are among the victims.
+fn cheap_ahead(victims: &[Candidate], candidates: &[Candidate]) -> Vec<Candidate> {
+    let is_cheap = |candidate: &&Candidate| candidate.0 <= Rank::Released;
+    let taken: BTreeSet<&String> = victims.iter().filter(is_cheap).map(|(_, record)| &record.key).collect();
+    let rest: Vec<&Candidate> =
+        candidates.iter().filter(is_cheap).filter(|(_, record)| !taken.contains(&record.key)).collect();
+    let count = if taken.is_empty() { 0 } else { rest.len() / AHEAD_PART as usize };
+    rest.into_iter().take(count).cloned().collect()
+}
+
+/// Adds the other old results of the victims' Jobs, and what is evicted ahead. Both lists are sorted by rank.
 pub(super) fn with_whole_jobs(mut victims: Vec<Candidate>, candidates: &[Candidate]) -> Vec<Candidate> {
     let is_old = |candidate: &&Candidate| candidate.0 == Rank::Old;
+    victims.extend(cheap_ahead(&victims, candidates));
+    victims.sort_by_key(|(rank, _)| *rank);
     let hit: BTreeSet<_> = victims.iter().filter(is_old).map(|(_, record)| job_of(record)).collect();
     if hit.is_empty() {
         return victims;
@@ -93,5 +105,7 @@ mod tests {
     fn a_hundredth_of_many_jobs_is_evicted_ahead() {
         let all: Vec<Candidate> = (0..250).map(|number| old("a", &format!("{number}/0/p"), number)).collect();
         assert_eq!(ids(&with_whole_jobs(all[..1].to_vec(), &all)), ["0/0/p", "1/0/p", "2/0/p"]);
+        let released: Vec<Candidate> = all.into_iter().map(|(_, record)| (Rank::Released, record)).collect();
+        assert_eq!(ids(&with_whole_jobs(released[..1].to_vec(), &released)), ["0/0/p", "1/0/p", "2/0/p"]);
     }
 }

@@ -174,6 +174,12 @@ impl Files {
         for (id, outcome) in known.into_iter().filter(|(id, _)| id.starts_with(&request.uid)) {
             generations.entry(id).or_default().add(outcome);
         }
+        // An earlier run must not pass for a later one that is gone.
+        if kind == Kind::Results && request.uid.is_empty() {
+            for (id, time) in self.evictions_of(&namespace.uid, &request.job) {
+                generations.entry(id).or_insert(Generation { time, ..Generation::default() });
+            }
+        }
         let latest = generations.into_iter().max_by_key(|(_, generation)| generation.time);
         Ok(latest.map(|(id, generation)| generation.describe(id, &request.job)))
     }

@@ -1,7 +1,7 @@
 //! Gives records back to the bundles that were stored after a restored snapshot.
 //!
 //! A task keeps only its latest checkpoints, so those that the snapshot knows may be gone. The directory of each checkpoint
-//! therefore has a copy of its record, and a server reads those of unknown directories when it starts. Other bundles
+//! therefore has a copy of its record, and a server reads those of unknown directories after a restore. Other bundles
 //! become [orphans](super::orphans).
 
 use std::collections::BTreeSet;
@@ -17,6 +17,7 @@ use super::objects::{INDEX, Objects, REQUESTS_AT_ONCE};
 use super::orphans;
 use super::replica::Copied;
 use super::service::{Files, namespaces};
+use crate::blobs::restored::Search;
 use crate::blobs::store::IDENTIFYING_NAMESPACE;
 
 const DESCRIPTION: &str = "record";
@@ -90,7 +91,7 @@ impl Files {
     pub(super) async fn recover_forgotten(&self, objects: &Objects) -> Result<(), StatusError> {
         let caches = &self.handles.caches;
         caches.consistent().await?;
-        if caches.revision() >= RESTORED_REVISION_MIN {
+        if let Some(search) = Search::due(&self.handles, "files", &objects.tag().await?) {
             let directories = objects.directories().await?;
             let records = threads::in_place(|| records::list::<Bundle>(caches, PREFIX));
             let sealed = records.iter().filter(|record| record.value.state != State::Open);
@@ -120,6 +121,7 @@ impl Files {
             for key in recovered {
                 self.erase_surplus(&key).await?;
             }
+            search.finish(&self.handles).await?;
         }
         self.is_recovered.send_replace(true);
         Ok(())

@@ -10,8 +10,10 @@ use apiserver_core::model::resource::resource_of;
 use apiserver_core::storage::handles::Handles;
 use proto::core_v1::ResourceQuota;
 use proto::raftsman_v1::BundleIndex;
+use tokio::time::Instant;
 
 use super::ledger::shareable;
+use super::retention::Rank;
 use super::service::{Files, Namespace, namespaces};
 use super::sharing::Sharing;
 use super::victims::{Amount, Incoming};
@@ -30,6 +32,12 @@ const SPARED_PART: u64 = 5;
 enum Scope {
     Namespace,
     Cluster,
+}
+
+impl Scope {
+    fn owner(self, namespace: &Namespace) -> &str {
+        if self == Scope::Cluster { "" } else { &namespace.uid }
+    }
 }
 
 /// By how much `added` would exceed the limit; `None` if it fits.
@@ -136,7 +144,9 @@ impl Files {
         let bytes = new.bundle.bytes.saturating_sub(uncharged + new.old.map_or(0, Bundle::charged));
         let added = Amount { bytes, bundles: new.old.is_none().into() };
         let (used, limit) = self.usage_and_limit(scope, new.namespace);
-        let spared = if new.bundle.is_copy() { limit.bytes / SPARED_PART } else { 0 };
+        // Old results make way for whatever that part is spared for.
+        let old_bytes = || self.searches.old_bytes(scope.owner(new.namespace)).unwrap_or(0);
+        let spared = if new.bundle.is_copy() { (limit.bytes / SPARED_PART).saturating_sub(old_bytes()) } else { 0 };
         let needed = excess((used, limit), Amount { bytes: added.bytes + spared, ..added })?;
         Some((needed, full(scope, &new.namespace.name, (used, limit), added, spared)))
     }
@@ -169,6 +179,13 @@ impl Files {
         }
         self.require_possible(new)?;
         let _alone = self.evicting.lock().await;
+        if self.searches.is_paused(&new.namespace.uid)
+            && let Some(scope) = self.exceeded(new, &room)
+            && let Some((_, error)) = self.shortage(scope, new, room.sharing.bytes)
+        {
+            return Err(error);
+        }
+        let started = Instant::now();
         // The ledger may be incomplete, and nothing is deleted on an estimate.
         self.recount(&new.namespace.uid).await?;
         let mut rounds = 0..EVICTION_ROUNDS;
@@ -178,10 +195,23 @@ impl Files {
             // What was displaced is still there, so it is chosen again.
             let Some((needed, error)) = self.shortage(scope, new, room.sharing.bytes) else { continue };
             let among = if scope == Scope::Cluster { namespaces(&self.handles) } else { vec![new.namespace.clone()] };
+            if new.bundle.is_copy() && self.searches.old_bytes(scope.owner(new.namespace)).is_none() {
+                let candidates = Box::pin(self.candidates(&among, "")).await?;
+                let old = candidates.iter().filter(|(rank, _)| *rank == Rank::Old);
+                self.searches.note_old_bytes(scope.owner(new.namespace), old.map(|(_, old)| old.value.charged()).sum());
+                continue;
+            }
             if rounds.next().is_none() {
                 return Err(error);
             }
-            room.displaced = Box::pin(self.evict(&among, new, needed)).await?.ok_or(error)?;
+            let Some(displaced) = Box::pin(self.evict(&among, new, needed)).await? else {
+                // A copy may evict so little that its failure says nothing about other bundles.
+                if !new.bundle.is_copy() {
+                    self.searches.note_failure(&new.namespace.uid, started.elapsed());
+                }
+                return Err(error);
+            };
+            room.displaced = displaced;
         }
     }
 }

@@ -19,11 +19,13 @@ use super::disk::SharedDisk;
 use super::ledger::Ledger;
 use super::metrics::Metrics;
 use super::objects::Objects;
+use super::searches::Searches;
 use crate::blobs::Config;
 use crate::blobs::store::cluster_prefix;
 
 pub(super) const SUBJECT: Subject<'static> = Subject { group: OWN_GROUP, resource: api::files::RESOURCE };
-const EVENTS_QUEUED: usize = 128;
+/// One eviction can take the results of very many small Jobs.
+const EVENTS_QUEUED: usize = 4096;
 
 /// Stores, lists, reads and deletes uploads and results.
 pub struct Files {
@@ -41,6 +43,7 @@ pub struct Files {
     pub(super) evicting: tokio::sync::Mutex<()>,
     pub(super) ledger: Ledger,
     pub(crate) disk: SharedDisk,
+    pub(super) searches: Searches,
     /// Whether this server has looked for the checkpoints that a restore has forgotten.
     pub(super) is_recovered: tokio::sync::watch::Sender<bool>,
     pub(super) events: broadcast::Sender<Event>,
@@ -73,6 +76,7 @@ impl Files {
             evicting: tokio::sync::Mutex::default(),
             ledger: Ledger::default(),
             disk: SharedDisk::default(),
+            searches: Searches::default(),
             is_recovered: tokio::sync::watch::Sender::new(false),
             events: broadcast::Sender::new(EVENTS_QUEUED),
             cpus: tokio::sync::Semaphore::new(std::thread::available_parallelism().map_or(1, usize::from).div_ceil(2)),

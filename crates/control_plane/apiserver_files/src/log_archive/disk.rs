@@ -80,11 +80,17 @@ impl LogArchive {
     }
 
     /// What the disk lacks for another upload, and for the free space that the files have asked for.
-    pub(super) fn missing_bytes(&self, store: &Store) -> u64 {
+    fn missing_bytes(&self, store: &Store) -> u64 {
+        let Some(free) = store.free_bytes() else { return 0 };
         let floor = self.config.min_free_bytes.max(self.files_floor.bytes.load(Ordering::Relaxed));
-        let wanted =
-            floor.saturating_add(UPLOAD_BYTES_MAX as u64).max(self.files.disk.wanted_bytes.load(Ordering::Relaxed));
-        store.free_bytes().map_or(0, |free| wanted.saturating_sub(free))
+        let for_logs = floor.saturating_add(UPLOAD_BYTES_MAX as u64).saturating_sub(free);
+        let for_files = self.files.disk.wanted_bytes.load(Ordering::Relaxed).saturating_sub(free);
+        // The logs may be enough for the files, although not for themselves.
+        if for_files > 0 && for_logs >= store.bytes.load(Ordering::Relaxed) {
+            for_files
+        } else {
+            for_logs.max(for_files)
+        }
     }
 
     /// The part of the missing bytes that falls to the logs, after the files have evicted what nothing needs.

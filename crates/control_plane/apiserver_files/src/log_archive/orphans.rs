@@ -16,7 +16,7 @@ use proto::batch_v1::Job;
 use super::sources::LogArchive;
 use super::store::{self, Store};
 use super::{expiry, name};
-use crate::blobs::restored::{self, ORPHANED_LOGS, OrphanedLogs};
+use crate::blobs::restored::{self, ORPHANED_LOGS, OrphanedLogs, Search};
 use crate::blobs::store::cluster_prefix;
 
 const RETRY_AFTER: Duration = Duration::from_secs(2);
@@ -61,10 +61,9 @@ impl LogArchive {
 
     async fn adopt_orphans(&self, store: &Store) -> Result<(), StatusError> {
         let handles = &self.handles;
-        if !restored::is_recent(handles.caches.consistent().await?, handles.now().timestamp_millis()) {
-            return Ok(());
-        }
         let failed = |error| self.failed(store, &error);
+        handles.caches.consistent().await?;
+        let Some(search) = Search::due(handles, "logs", store.id().await.map_err(failed)?) else { return Ok(()) };
         let cluster = cluster_prefix(handles)?;
         let known = expiry::known_jobs(handles).await?;
         let mut unknown = Vec::new();
@@ -97,7 +96,7 @@ impl LogArchive {
         for batch in jobs.chunks(BATCH) {
             self.record_orphans(store, batch).await?;
         }
-        Ok(())
+        search.finish(handles).await
     }
 
     async fn record_orphans(&self, store: &Store, jobs: &[(String, Found)]) -> Result<(), StatusError> {

@@ -117,6 +117,15 @@ pub fn unused(path: PathBuf) -> Option<Candidate> {
     Some(Candidate { path, bytes, time })
 }
 
+/// The share that the volumes of a Pod's directory have in the entries that they pin. Blocking.
+pub fn pinned_bytes(pod_directory: &Path) -> u64 {
+    let share = |volume: PathBuf| {
+        let pins = fs::metadata(volume.join(PIN)).ok()?.nlink().checked_sub(1)?;
+        fs::read_to_string(volume.join(ENTRY).join(BYTES)).ok()?.parse::<u64>().ok()?.checked_div(pins)
+    };
+    children(pod_directory).into_iter().filter_map(share).sum()
+}
+
 /// Whether the entry that a volume has pinned is still there, and valid.
 pub fn is_intact(volume: &Path) -> io::Result<bool> {
     let inode = |path: PathBuf| fs::metadata(path).map(|about| about.ino()).ok();

@@ -18,7 +18,7 @@ use tokio::process::Command;
 use tokio::sync::{Notify, Semaphore};
 use transfer::Transfer;
 
-use super::cache::Bound;
+use super::cache::{self, Bound};
 use super::confined::Packer;
 use super::copies::{Copies, CopySettings};
 use super::directory::{self, Directory};
@@ -302,6 +302,22 @@ impl Files {
     pub async fn size(&self, pod_uid: &str) -> tree::Size {
         let directory = self.pods.join(pod_uid);
         unblock(move || tree::size(&directory, u64::MAX)).await
+    }
+
+    /// What the results take that wait for the servers.
+    pub async fn waiting_size(&self) -> tree::Size {
+        let pods = self.pods.clone();
+        unblock(move || {
+            let waiting = children(&pods).into_iter().filter(|pod| directory::is_waiting(pod));
+            waiting.fold(tree::Size::default(), |sum, pod| sum + tree::size(&pod, u64::MAX))
+        })
+        .await
+    }
+
+    /// What the spool keeps in the cache.
+    pub async fn pinned_bytes(&self) -> u64 {
+        let spool = self.spool.directory.clone();
+        unblock(move || children(&spool).iter().map(|entry| cache::pinned_bytes(entry)).sum()).await
     }
 
     /// For a node under disk pressure: removes all unused entries of the cache, the copies of checkpoints, and this much of the spool. Returns the

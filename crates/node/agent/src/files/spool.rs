@@ -21,6 +21,7 @@ use tokio::sync::Notify;
 use tokio::time::Instant;
 use transfer::{Source, Transfer};
 
+use super::cache;
 use super::confined::{Mode, Packer};
 use super::directory::{self, Directory, kept_since};
 use super::error::Error;
@@ -126,7 +127,10 @@ impl Spool {
 
     async fn compact(&self, entry: &Path) -> Result<(), Error> {
         if kept_since(entry).is_some() {
-            return Ok(());
+            // Its inputs would stay in the cache with it.
+            let Some(kept) = Directory::read(entry) else { return Ok(()) };
+            let mut others = subdirectories(entry).into_iter().filter(|volume| *volume != kept.volume);
+            return Ok(others.try_for_each(|volume| self.scratch.discard(&volume))?);
         }
         if !entry.join(ARCHIVE).exists() {
             let collection = Collection::read(&entry.join(RECORD))?;
@@ -335,7 +339,7 @@ fn examine(path: PathBuf) -> Option<Entry> {
     }
     let mut size = tree::size(&path, u64::MAX);
     // A tree that is too deep to measure reports a size that would overflow a sum.
-    size.bytes = size.bytes.min(1 << 48);
+    size.bytes = size.bytes.min(1 << 48) + cache::pinned_bytes(&path);
     let kept = kept_since(&path);
     let content = match kept {
         Some(_) => Content::Kept,

@@ -55,6 +55,8 @@ pub struct Situation {
     pub growth: HashMap<String, Growth>,
     pub claims: Vec<Claim>,
     pub holdings: Vec<(Holding, i64)>,
+    /// The results of finished tasks that wait for the servers. They are never deleted.
+    pub waiting: i64,
     /// A Pod was evicted during this shortage, because it overfilled a claim.
     pub follows_overfill: bool,
 }
@@ -82,8 +84,10 @@ impl Situation {
     pub fn overfillers(&self) -> Vec<Victim> {
         let matters = |claim: &&Claim| {
             let mut others = self.pods.iter().filter(|pod| !claim.is_written_by(pod));
+            let is_mostly_excess = claim.excess > claim.size / 2;
             claim.excess > self.shortage.margin()
-                || (claim.excess >= self.shortage.missing() && others.all(|pod| pod.usage() < claim.excess))
+                || (claim.excess >= self.shortage.missing()
+                    && (is_mostly_excess || others.all(|pod| pod.usage() < claim.excess)))
         };
         let overfilled: Vec<&Claim> = self.claims.iter().filter(matters).collect();
         let victim = |pod: &Candidate| {
@@ -107,8 +111,8 @@ impl Situation {
         let of_pods = of_pods.saturating_add(self.pods.iter().map(|pod| pod.cache.size).max().unwrap_or(0));
         let of_all = self.holdings.iter().map(|(_, size)| *size).fold(of_pods, i64::saturating_add);
         let excess_outweighs = |others: i64| self.excess() >= missing && self.excess() > others;
-        // The writer's retry would take the room, and push out more.
-        if self.follows_overfill && excess_outweighs(of_all) {
+        // The writer's retry, or further tasks of the waiting Job, would take the room and push out more.
+        if (self.follows_overfill && excess_outweighs(of_all)) || (self.waiting >= missing && self.waiting > of_all) {
             return None;
         }
         let holdings = self.holdings.iter().map(|(holding, size)| Item::Holding(*holding, *size));
@@ -128,16 +132,23 @@ impl Situation {
         })
     }
 
-    /// The Pods that go on writing, and have taken more during this shortage than is left.
+    /// The Pods that go on writing, and have taken more during this shortage than is left. If they have only together, the largest.
     pub fn runaways(&self) -> Vec<Victim> {
         let limit = self.shortage.available.value().max(self.shortage.margin());
-        let runs_away = |pod: &&Candidate| {
+        let taken = |pod: &Candidate| {
             let of_claims = self.claims.iter().filter(|claim| claim.is_written_by(pod)).map(|claim| claim.growth);
             let parts: Vec<Growth> = of_claims.chain(self.growth.get(pod.uid()).copied()).collect();
-            parts.iter().any(|part| part.continues)
-                && parts.iter().map(|part| part.total).fold(0, i64::saturating_add) > limit
+            let total = parts.iter().map(|part| part.total).fold(0, i64::saturating_add);
+            if parts.iter().any(|part| part.continues) { total } else { 0 }
         };
-        self.pods.iter().filter(|pod| !pod.is_critical()).filter(runs_away).map(|pod| self.victim(pod)).collect()
+        let pods = self.pods.iter().filter(|pod| !pod.is_critical() && taken(pod) > 0);
+        let mut victims: Vec<&Candidate> = pods.clone().filter(|pod| taken(pod) > limit).collect();
+        let all = self.claims.iter().map(|claim| &claim.growth).chain(self.growth.values());
+        let together = all.filter(|part| part.continues).map(|part| part.total).fold(0, i64::saturating_add);
+        if victims.is_empty() && together > limit {
+            victims.extend(pods.max_by_key(|pod| taken(pod)));
+        }
+        victims.into_iter().map(|pod| self.victim(pod)).collect()
     }
 
     /// What the lasting claims hold beyond their capacities.

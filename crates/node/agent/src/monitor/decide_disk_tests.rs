@@ -33,7 +33,15 @@ fn claim(excess: i64, writers: &[&str]) -> Claim {
 fn short(missing: i64, pods: Vec<Candidate>, claims: Vec<Claim>) -> Situation {
     let shortage =
         Shortage { signal: Signal::Disk, least: Quantity::bytes(150), available: Quantity::bytes(150 - missing) };
-    Situation { shortage, pods, growth: HashMap::new(), claims, holdings: Vec::new(), follows_overfill: false }
+    Situation {
+        shortage,
+        pods,
+        growth: HashMap::new(),
+        claims,
+        holdings: Vec::new(),
+        waiting: 0,
+        follows_overfill: false,
+    }
 }
 
 fn shown(victims: &[Victim]) -> String {
@@ -134,4 +142,24 @@ fn a_pod_that_is_about_to_take_the_rest_goes_although_the_disk_stays_short() {
         let situation = short(missing, vec![pod("writer", 0, 0), pod("idle", 0, 5)], vec![within_its_capacity]);
         assert_eq!(shown(&situation.runaways()), expected);
     }
+}
+
+#[test]
+fn a_claim_that_is_mostly_excess_loses_its_writer_before_a_larger_neighbour() {
+    let situation = short(2, vec![pod("writer", 0, 0), pod("neighbour", 0, 800)], vec![claim(14, &["writer"])]);
+    assert_eq!(shown(&situation.overfillers()), "writer Pod");
+}
+
+#[test]
+fn results_that_wait_for_room_push_out_nothing() {
+    let holdings = vec![(Holding::Files, 100)];
+    let situation = Situation { holdings, waiting: 700, ..short(60, vec![pod("neighbour", 0, 100)], Vec::new()) };
+    assert_eq!(remedy(&situation), "nothing");
+}
+
+#[test]
+fn of_writers_that_fill_the_disk_together_the_largest_goes() {
+    let growth = [("a", 25), ("b", 30)].map(|(uid, total)| (uid.to_owned(), Growth { total, continues: true })).into();
+    let situation = Situation { growth, ..short(110, vec![pod("a", 0, 25), pod("b", 0, 30)], Vec::new()) };
+    assert_eq!(shown(&situation.runaways()), "b Others");
 }

@@ -235,12 +235,15 @@ impl<'a> DiskKeeper<'a> {
             (logs, spooled_files(&data, shortage))
         };
         let (logs, files) = threads::blocking(measure).await.expect("looking at files does not panic");
+        let node_files = &self.shared.containers.sandboxes.files;
+        let files = Size { bytes: files.bytes.saturating_add(node_files.pinned_bytes().await), ..files };
+        let waiting = signal.amount(node_files.waiting_size().await);
         let holdings = vec![
             (Holding::Scratch, scratch),
             (Holding::Logs, signal.amount(logs)),
             (Holding::Files, signal.amount(files)),
         ];
-        Situation { shortage, pods, growth, claims, holdings, follows_overfill: self.follows_overfill }
+        Situation { shortage, pods, growth, claims, holdings, waiting, follows_overfill: self.follows_overfill }
     }
 
     /// What a claim of this capacity may take: the same share of the disk's inodes as of its bytes.
@@ -272,7 +275,10 @@ impl<'a> DiskKeeper<'a> {
 
     async fn delete_logs(&self, shortage: Shortage) -> Size {
         let pods = self.gauge.data.join("pods");
-        let needed = reclaim::needed(&[shortage]);
+        // Without a margin, because they may be the only copies.
+        let missing = shortage.missing().unsigned_abs();
+        let is_of_inodes = shortage.signal.resource() == Signal::Inodes.resource();
+        let needed = if is_of_inodes { Size { bytes: 0, files: missing } } else { Size { bytes: missing, files: 0 } };
         let residents = self.shared.residents.clone();
         let free = move |spool: &LogSpool| reclaim::free(&pods, spool, needed, |uid| residents.is_here(uid));
         let freed = self.shared.logs.spool.unblock(free).await;

@@ -117,6 +117,11 @@ impl Pool {
         Ok(!self.lists().await?.is_empty() || !self.objects().await?.is_empty())
     }
 
+    /// How many snapshots of other revisions have files here.
+    pub async fn other_lists(&self, revision: i64) -> Result<usize, Error> {
+        Ok(self.lists().await?.iter().filter(|name| name.revision != revision).count())
+    }
+
     /// What was requested for the snapshot of this revision.
     pub async fn included(&self, revision: i64) -> Result<Contents, Error> {
         let mut included = Contents::new();
