@@ -218,7 +218,7 @@ pub async fn run(config: Config, shutdown: impl Future<Output = ()>) -> Result<(
         duties::end_containers(&*runtime, &logs.spool).await;
         sandboxes.shut_down().await?;
     }
-    logs.flush().await;
+    logs.flush_at_stop().await;
     Ok(())
 }
 

@@ -125,9 +125,10 @@ impl LogArchive {
             Ok((header, log)) if name::key(&header) == name::key(run) => log,
             _ => return Err(unreadable(damaged())),
         };
-        // A reader holds one part at a time.
-        let bytes =
-            stored.len() as u64 + log.parts.iter().map(|part| part.bytes.min(PART_BYTES_MAX)).max().unwrap_or(0);
+        // What is left of it may look like a shorter log.
+        let is_damaged = !object::is_intact(&name::candidates(run), &stored).await;
+        // A reader holds one part at a time, and a thread while it waits for the next.
+        let bytes = stored.len() as u64 + if log.parts.is_empty() { 0 } else { PART_BYTES_MAX };
         let memory = self.read_bytes.clone().try_acquire_many_owned(if bytes > SMALL_BYTES { bytes as u32 } else { 0 });
         let memory = memory.map_err(|_| status::too_many_requests("too many large archived logs are being read", 1))?;
         // Its parts need permits of their own.
@@ -138,7 +139,9 @@ impl LogArchive {
         let parts = Parts { archive: self.this.clone(), runtime: Handle::current(), namespace_uid, run: run.clone() };
         let open = move || Reader::open_packed(log, Box::new(parts), selection, resume);
         let reader = threads::blocking(open).await.map_err(status::internal_error)?.map_err(unreadable)?;
-        Ok(Some(Reading { reader, has_parts, run: run.run, request, warnings, _memory: memory }.into_logs()))
+        Ok(Some(
+            Reading { reader, has_parts, is_damaged, run: run.run, request, warnings, _memory: memory }.into_logs(),
+        ))
     }
 
     async fn fetch_part(&self, request: &PeerLogFetchRequest) -> Result<PackedLog, StatusError> {
@@ -204,6 +207,7 @@ struct Reading {
     reader: Reader,
     /// The reader blocks while it waits for one.
     has_parts: bool,
+    is_damaged: bool,
     run: u32,
     request: OutputRequest,
     warnings: LaterWarnings,
@@ -212,7 +216,8 @@ struct Reading {
 
 impl Reading {
     fn into_logs(mut self) -> Logs {
-        let losses = self.reader.take_known_losses();
+        let mut losses = self.reader.take_known_losses();
+        losses.extend(self.is_damaged.then_some(Loss::Damaged));
         let opening = self.chunk(Vec::new(), &losses);
         let chunks = stream::try_unfold(self, |reading: Reading| async move {
             if !reading.has_parts {

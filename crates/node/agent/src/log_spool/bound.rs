@@ -49,6 +49,11 @@ impl LogSpool {
         let mut orphans = self.entries();
         orphans.retain(|entry| self.frees_space(entry));
         let mut excess = orphans.iter().map(weight).sum::<u64>().saturating_sub(self.bound.limit());
+        if excess > 0 {
+            // More of the spares, so that a spool full of them is not sorted every second.
+            let spares: u64 = orphans.iter().filter(|entry| entry.is_stored).map(weight).sum();
+            excess = excess.max(spares.min(self.bound.limit() / 10));
+        }
         let mut dropped = 0;
         for entry in drop_order(orphans, weight) {
             if excess == 0 {

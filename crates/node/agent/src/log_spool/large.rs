@@ -23,7 +23,9 @@ impl Uploader {
             Ok(_) => return self.upload_without_parts(entry).await,
             Err(error) => return Ok(refusal(error.to_string())),
         }
+        self.progress.notify_one();
         let manifest = self.manifest(entry).await?;
+        self.progress.notify_one();
         let mut causes: Vec<String> = Vec::new();
         for server in self.client.current_server_first() {
             let result = self.upload_parts(&server, entry, &manifest).await?;
@@ -81,6 +83,7 @@ impl Uploader {
                 if !result.message.is_empty() || result.retry {
                     return Ok(result);
                 }
+                self.progress.notify_one();
             }
         }
         Ok(refusal(format!("{} has not kept the parts of a large log", server.url)))

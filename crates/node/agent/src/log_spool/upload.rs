@@ -22,6 +22,8 @@ const RETRY: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(
 const TRIM_EVERY: Duration = Duration::from_secs(1);
 /// How long a stop of the agent, or the reclaiming of disk space, waits for uploads.
 const FLUSH_WITHIN: Duration = Duration::from_secs(3);
+/// Below the 30 seconds that systemd gives an agent to stop.
+const STOP_WITHIN: Duration = Duration::from_secs(20);
 const CHECK_EVERY: Duration = Duration::from_secs(3);
 /// The logs that are checked while none gets its copy, which may last for days.
 const SAMPLE_RUNS: usize = 16;
@@ -41,11 +43,13 @@ pub struct Uploader {
     pub spool: Arc<LogSpool>,
     /// For each queue.
     sending: [Mutex<()>; 2],
+    /// A step in the upload of a large log is done.
+    pub(super) progress: tokio::sync::Notify,
 }
 
 impl Uploader {
     pub fn new(client: Client, spool: Arc<LogSpool>) -> Uploader {
-        Uploader { client, spool, sending: Default::default() }
+        Uploader { client, spool, sending: Default::default(), progress: Default::default() }
     }
 
     /// Never ends.
@@ -60,14 +64,25 @@ impl Uploader {
 
     /// Uploads what is waiting, but gives up after a few seconds or at the first failure.
     pub async fn flush(&self) {
-        let drain = async {
-            // In this order, because a log can turn out to be large.
-            for queue in [Queue::Small, Queue::Large] {
-                while self.send(queue).await == Sent::More {}
-            }
-        };
         // What is left stays in the spool.
-        let _ = tokio::time::timeout(FLUSH_WITHIN, drain).await;
+        let _ = tokio::time::timeout(FLUSH_WITHIN, self.drain()).await;
+    }
+
+    /// The same for an agent that stops, and may never return. It goes on for as long as a server takes parts of a large log.
+    pub async fn flush_at_stop(&self) {
+        let stalled = async { while tokio::time::timeout(FLUSH_WITHIN, self.progress.notified()).await.is_ok() {} };
+        tokio::select! {
+            () = self.drain() => {}
+            () = stalled => {}
+            () = tokio::time::sleep(STOP_WITHIN) => {}
+        }
+    }
+
+    async fn drain(&self) {
+        // In this order, because a log can turn out to be large.
+        for queue in [Queue::Small, Queue::Large] {
+            while self.send(queue).await == Sent::More {}
+        }
     }
 
     async fn keep_uploading(&self, queue: Queue) {

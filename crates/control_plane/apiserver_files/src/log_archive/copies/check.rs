@@ -66,7 +66,8 @@ impl LogArchive {
 
     /// One result for each check. One without a valid run needs nothing more.
     pub(in crate::log_archive) async fn check_copies(&self, checks: &[LogCopyCheck]) -> Vec<LogUploadResult> {
-        if checks.is_empty() || !self.has_upgraded_peers() {
+        // A cache that lags may lack the namespace.
+        if checks.is_empty() || !self.has_upgraded_peers() || self.handles.caches.consistent().await.is_err() {
             return vec![result(Safety::Single); checks.len()];
         }
         let mut objects = Vec::new();
@@ -74,7 +75,10 @@ impl LogArchive {
         for check in checks {
             let start = objects.len();
             if let Some(run) = &check.run {
-                objects.extend(self.objects_of(run, check.has_parts).await);
+                let Ok(own) = self.objects_of(run, check.has_parts).await else {
+                    return vec![result(Safety::Single); checks.len()];
+                };
+                objects.extend(own);
             }
             ranges.push(start..objects.len());
         }
@@ -102,9 +106,9 @@ impl LogArchive {
     }
 
     /// The object of a run, and its parts if a server has the list. Nothing for a run that no server would store.
-    async fn objects_of(&self, run: &LogRun, has_parts: bool) -> Vec<PeerLogObject> {
+    async fn objects_of(&self, run: &LogRun, has_parts: bool) -> Result<Vec<PeerLogObject>, StatusError> {
         let namespace_uid = self.handles.namespace_uid(&run.namespace);
-        let Some(namespace_uid) = namespace_uid.filter(|_| name::validate(run).is_ok()) else { return Vec::new() };
+        let Some(namespace_uid) = namespace_uid.filter(|_| name::validate(run).is_ok()) else { return Ok(Vec::new()) };
         let mut names = vec![name::object(run)];
         if has_parts {
             let request = PeerLogFetchRequest {
@@ -113,14 +117,14 @@ impl LogArchive {
                 key: String::new(),
             };
             let _fetching = self.fetches.acquire().await;
-            let stored = self.fetch_stored(&request).await.ok().flatten();
+            let stored = self.fetch_stored(&request).await?;
             let parts = stored.and_then(|stored| object::decode(&stored).ok()).map(|(_, log)| log.parts);
             names.extend(parts.unwrap_or_default().iter().map(|part| name::part(run, &part.digest)));
         }
         let mut keys: Vec<String> =
             names.iter().map(|name| format!("{namespace_uid}/{}/{name}", run.job_uid)).collect();
         keys.retain(|key| self.object_key(key).is_ok());
-        keys.into_iter().map(|key| PeerLogObject { key, bytes: 0 }).collect()
+        Ok(keys.into_iter().map(|key| PeerLogObject { key, bytes: 0 }).collect())
     }
 
     async fn holdings_of(&self, holders: &[Holder], objects: &[PeerLogObject]) -> Holdings {

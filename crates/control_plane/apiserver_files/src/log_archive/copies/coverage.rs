@@ -92,6 +92,17 @@ impl LogCopies {
         all.find(|coverage| *coverage != Coverage::Complete).unwrap_or(Coverage::Complete)
     }
 
+    /// The same for a location that is about to be lost. What the others have deleted for space may have been second copies.
+    pub(in crate::log_archive) fn of_leaving(&self, location: &str) -> Coverage {
+        let (own, others): (Vec<_>, Vec<_>) = self.holders.iter().partition(|holder| holder.location == location);
+        let has_logs = own.into_iter().any(|holder| self.with_logs.contains(&id(holder)));
+        let mut ledgers = others.into_iter().filter_map(|holder| self.ledgers.get(&id(holder)));
+        match self.of(location) {
+            Coverage::Complete if has_logs && ledgers.any(|ledger| !ledger.evicted.is_empty()) => Coverage::Unknown,
+            coverage => coverage,
+        }
+    }
+
     /// Whether the other locations have every log that this one has of a Job which was created at that Unix time.
     pub(in crate::log_archive) fn is_dispensable(
         &self,
@@ -171,6 +182,7 @@ mod tests {
         copies.visit(&format!("{LOG_COPIES}b/B"), br#"{"evicted": {"flood": 100}}"#);
         let is_dispensable = |namespace, created_at| copies.is_dispensable("A", namespace, created_at, 999);
         assert!(is_dispensable("quiet", 50) && is_dispensable("flood", 200) && !is_dispensable("flood", 50));
+        assert_eq!([copies.of("A"), copies.of_leaving("A")], [Coverage::Complete, Coverage::Unknown]);
         let behind = cluster("ABC", &json!({"partners": ["B", "C"], "waiting": 1}));
         assert!(!behind.is_dispensable("A", "quiet", 50, 999) && !behind.is_dispensable("X", "quiet", 50, 999));
     }

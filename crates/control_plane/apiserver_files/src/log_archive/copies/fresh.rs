@@ -15,21 +15,35 @@ use crate::log_archive::name;
 use crate::log_archive::sources::LogArchive;
 use crate::log_archive::store::{Object, Store, WRITES_AT_ONCE};
 
+/// Queues the objects if the upload is cancelled while their copies are on their way.
+struct Sending<'a> {
+    archive: &'a LogArchive,
+    keys: Option<HashSet<Key>>,
+}
+
+impl Drop for Sending<'_> {
+    fn drop(&mut self) {
+        if let Some(keys) = &self.keys {
+            self.archive.enqueue(keys);
+        }
+    }
+}
+
 impl LogArchive {
     /// Copies objects that this server has just stored, and returns the keys of those that still need a copy. `None`: the
-    /// archive keeps one copy, because it is a bucket or there is no other.
+    /// archive keeps one copy, because it is a bucket, there is no other, or the others are not upgraded.
     pub(in crate::log_archive) async fn copy_uploads(&self, store: &Store, objects: &[Object]) -> Option<HashSet<Key>> {
         let mut partners = self.partners().await;
-        if store.directory().is_none() || partners.is_empty() {
+        // The first pass after an upgrade copies what has arrived before.
+        if store.directory().is_none() || partners.is_empty() || !self.has_upgraded_peers() {
             return None;
         }
         let all = objects.iter().map(|object| object.key.clone());
         let mut uncopied: HashSet<Key> = all.collect();
-        // The first pass after the upgrade copies them.
-        if !self.has_upgraded_peers() {
-            return Some(uncopied);
-        }
-        if let Some(left) = self.send_uploads(&mut partners, objects).await {
+        let mut sending = Sending { archive: self, keys: Some(uncopied.clone()) };
+        let left = self.send_uploads(&mut partners, objects).await;
+        sending.keys = None;
+        if let Some(left) = left {
             let left: HashSet<String> = left.into_iter().map(|log| log.key).collect();
             uncopied.retain(|key| left.contains(name::in_cluster(key)));
         }

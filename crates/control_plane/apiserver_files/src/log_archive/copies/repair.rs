@@ -13,16 +13,16 @@ use apiserver_core::reconciler::Reconciler;
 use container_log::packed::UPLOAD_BYTES_MAX;
 use object_store::ObjectMeta;
 use object_store::path::Path as Key;
-use proto::raftsman_v1::{PeerLogCopy, PeerLogCopyRequest, PeerLogObject};
+use proto::raftsman_v1::{PeerLogCheckRequest, PeerLogCopy, PeerLogCopyRequest, PeerLogObject};
 use tokio::time::Instant;
 
 use super::ledger;
 use super::transfer::{self, BATCH_LOGS, Partner};
-use crate::blobs::holders::Holder;
+use crate::blobs::holders::{self, Holder};
 use crate::blobs::store::cluster_prefix;
 use crate::log_archive::expiry::Expiry;
 use crate::log_archive::name;
-use crate::log_archive::sources::LogArchive;
+use crate::log_archive::sources::{LogArchive, NAME};
 use crate::log_archive::store::Store;
 
 const INTERVAL: Duration = Duration::from_secs(2);
@@ -33,6 +33,8 @@ const PAUSE_FACTOR: u32 = 10;
 const PAUSE_MAX: Duration = Duration::from_secs(3600);
 /// For this long, a server that does not respond is assumed to have its copies still.
 const ABSENCE_MAX: Duration = Duration::from_secs(30 * 60);
+/// A server takes no logs back for this long after it has deleted some for space.
+const CALM: Duration = Duration::from_secs(600);
 /// A younger object may still be on its way to another server.
 const FRESH_SECONDS: u64 = 60;
 
@@ -46,6 +48,7 @@ pub async fn run(archive: &LogArchive, store: &Store) {
         not_before: Instant::now(),
         retry: Duration::ZERO,
         absent_since: None,
+        evicted: (BTreeMap::new(), Instant::now()),
     };
     loop {
         reconciler.pass(task.reconcile()).await;
@@ -62,6 +65,8 @@ struct Task<'a> {
     retry: Duration,
     /// Since when each pass has missed a server.
     absent_since: Option<Instant>,
+    /// [`Store::evicted`], and since when it has been like that.
+    evicted: (BTreeMap<String, i64>, Instant),
 }
 
 impl Task<'_> {
@@ -80,7 +85,11 @@ impl Task<'_> {
             self.generations.clear();
             return Ok(());
         }
-        self.notice_free_space().await;
+        self.notice_free_space(&partners).await;
+        if self.absent_since.is_none() && partners.iter().any(|partner| archive.copier.is_paused(partner.location())) {
+            // It begins the time for which a server that does not respond is awaited.
+            archive.copier.state.lock().needs_pass = true;
+        }
         let generations = generations(archive, &partners);
         if generations != self.generations {
             self.generations = generations;
@@ -98,18 +107,36 @@ impl Task<'_> {
     }
 
     /// A directory that was emptied needs its copies back. So does one with room for what it had given up.
-    async fn notice_free_space(&self) {
+    async fn notice_free_space(&mut self, partners: &[Partner]) {
         let Task { archive, store, .. } = *self;
         let was_emptied = store.restore_id().await.unwrap_or(false);
         if was_emptied {
             tracing::warn!("the directory of the log archive was emptied; other servers will copy their logs to it");
             store.bytes.store(0, Ordering::Relaxed);
         }
-        let has_evicted = !store.evicted.lock().is_empty();
-        if was_emptied || (has_evicted && self.is_half_empty()) {
+        let evicted = store.evicted.lock().clone();
+        if evicted != self.evicted.0 {
+            self.evicted = (evicted, Instant::now());
+        }
+        // A result may be about to take the room.
+        let is_calm = !self.evicted.0.is_empty() && self.evicted.1.elapsed() >= CALM;
+        if was_emptied || (is_calm && self.is_half_empty() && self.do_all_respond(partners).await) {
             store.evicted.lock().clear();
             archive.copier.state.lock().begin_generation();
         }
+    }
+
+    /// Until a server can copy its logs back, readers must know that this one lacks some.
+    async fn do_all_respond(&self, partners: &[Partner]) -> bool {
+        for partner in partners {
+            let check = holders::ask(&self.archive.config, NAME, &partner.holders, |peers, url| {
+                peers.check(url, PeerLogCheckRequest::default())
+            });
+            if !matches!(tokio::time::timeout(INTERVAL, check).await, Ok(Ok(_))) {
+                return false;
+            }
+        }
+        true
     }
 
     fn is_half_empty(&self) -> bool {

@@ -185,7 +185,7 @@ async fn coverage(store: &impl RecordStore, members: &[String], location: &str) 
             copies.visit(&entry.key, &entry.value);
         }
     }
-    Ok(copies.among(members).of(location))
+    Ok(copies.among(members).of_leaving(location))
 }
 
 async fn wait(
