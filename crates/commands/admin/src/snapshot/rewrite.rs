@@ -109,8 +109,11 @@ fn hold(mut pod: Pod, now: Instant) -> Edit {
     }
     if has_started(&pod) {
         // If the Pod has since finished and left its node, the agent takes its containers for lost and would restart them.
-        let Some(spec) = pod.spec.as_mut().filter(|spec| spec.restart_policy == "OnFailure") else { return Edit::Keep };
-        "Never".clone_into(&mut spec.restart_policy);
+        if let Some(spec) = pod.spec.as_mut().filter(|spec| spec.restart_policy == "OnFailure") {
+            "Never".clone_into(&mut spec.restart_policy);
+        }
+        // Its node may never return, which must not fail its Job.
+        pod.metadata.get_or_insert_default().annotations.insert(api::restore::PAUSED.to_owned(), "true".to_owned());
         return put(&pod);
     }
     let metadata = pod.metadata.get_or_insert_default();

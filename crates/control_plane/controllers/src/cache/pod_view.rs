@@ -69,6 +69,8 @@ pub struct PodView {
     pub exits: Vec<(String, i32)>,
     /// Its node has no record of how one of its containers ended, or no longer has its files.
     pub result_unknown: bool,
+    /// It ran when the restored snapshot was taken, and its node is lost.
+    pub is_lost_in_restore: bool,
     /// Restarts of its init and app containers.
     pub restarts: i32,
     /// Those of them that followed a non-zero exit.
@@ -246,6 +248,8 @@ impl PodView {
             ready_since,
             exits: exits(&status),
             result_unknown: containers().any(has_unknown_result) || has_lost_files(&status),
+            is_lost_in_restore: status.reason == api::silence::NODE_LOST
+                && meta.annotations.contains_key(api::restore::PAUSED),
             restarts: sum(containers().map(|container| container.restart_count)),
             failed_restarts: sum(containers().map(|container| container.failed_restarts)),
             finished,

@@ -237,7 +237,7 @@ fn classify(pod: &PodView, spec: &JobSpec, terms: Terms, is_paused: bool) -> Out
         return Outcome::Succeeded;
     }
     // It may have succeeded, so it must not fail its Job, or the Job's dependents.
-    if is_paused && pod.result_unknown {
+    if (is_paused && pod.result_unknown) || pod.is_lost_in_restore {
         return Outcome::Excused(EndReason::ResultUnknown);
     }
     Outcome::Failed(failure(pod, spec))
