@@ -79,7 +79,7 @@ impl Owner {
             ("store", STORE_DEPTH),
             ("pki", 1),
             ("log-archive", 2),
-            ("files", 2),
+            ("files", 3),
             ("agent", 1),
             ("agent/images", 2),
         ];

@@ -114,8 +114,8 @@ impl Beside {
             )
         } else if self.predates_files(info) {
             format!(
-                "{location} does not exist, and releases before 0.6.0 saved no files; keep a copy of a server's \
-                 directory of files with this snapshot"
+                "{location} does not exist, and releases before 0.6.0 saved no files; unless it was left behind, keep \
+                 a copy of a server's directory of files with this snapshot"
             )
         } else {
             format!(

@@ -23,6 +23,10 @@ pub struct FileFlags {
 }
 
 impl FileFlags {
+    pub fn path(&self) -> Option<&Path> {
+        self.files.as_deref()
+    }
+
     /// `None` for `off`.
     pub fn target(&self, data_dir: &Path, s3: &S3Flags) -> Result<Option<Location>, Failure> {
         let invalid = |error: server::backup::Error| Failure::Usage(format!("--files: {error}"));
@@ -71,7 +75,7 @@ pub async fn place(
     let mut notes = Vec::new();
     if report.whole > 0 {
         notes.push(format!(
-            "{} upload(s), result(s) and checkpoint(s) are in {target}. The server needs that as its --files.",
+            "{} upload(s), result(s) and checkpoint(s) are in {target}. The server needs that as its --files, and its user must own it.",
             report.whole
         ));
     }

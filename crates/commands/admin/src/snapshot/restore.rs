@@ -83,8 +83,9 @@ pub async fn run(args: &RestoreArgs) -> Result<(), Failure> {
     if let Some(config) = &args.config {
         eprintln!("Using the server's settings in {}.", config.display());
     }
-    // First, because it does not reach the threads that have started.
-    Owner::other_than_root(&args.data_dir).map_or(Ok(()), Owner::own_new_files)?;
+    // First, because it does not reach the threads that have started. A new machine may have no data directory yet.
+    let owner = Owner::other_than_root(&args.data_dir).or_else(|| Owner::other_than_root(args.files.path()?));
+    owner.map_or(Ok(()), Owner::own_new_files)?;
     let keys = Keys::read(&args.keys, &args.data_dir)?;
     let target = args.files.target(&args.data_dir, &args.s3)?;
     // Whether the cluster is managed is known only once the store is built, which needs the name.

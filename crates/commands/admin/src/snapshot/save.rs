@@ -93,7 +93,10 @@ pub async fn run(args: &SaveArgs) -> Result<(), Failure> {
         )));
     }
     if files.report.whole > 0 {
-        eprintln!("The backup is {target} together with {}. Copy both.", files.location);
+        eprintln!(
+            "The backup is {target} together with {}. Copy both, and do not change the owner or mode of these files, which may be hard links into the file store.",
+            files.location
+        );
     }
     files.note_omitted();
     Ok(())
@@ -167,7 +170,16 @@ async fn save_files(
     let reserved = listing.stores.values().map(|store| store.reserved_bytes(&saved.directory));
     let limits = Limits { floor_bytes: reserved.max().unwrap_or_default(), time: None };
     let access = access(args, &saved.info, listing, named_store);
-    saver.attempt(&Pool::new(location.backend(&args.s3)), &access, limits, chrono::Utc::now().timestamp()).await
+    let pool = Pool::new(location.backend(&args.s3));
+    let now = chrono::Utc::now().timestamp();
+    let report = saver.attempt(&pool, &access, limits, now).await;
+    // An earlier snapshot of this name may have been moved away without its files.
+    if let Ok(count @ 1..) = pool.other_lists(saved.info.revision).await {
+        eprintln!(
+            "{location} also has the files of {count} earlier snapshot(s) of this name. Remove it with each snapshot."
+        );
+    }
+    report
 }
 
 /// Every place that may have the cluster's files. Checksums show whether it does, so a wrong guess is harmless.

@@ -8,6 +8,7 @@ use clap::Args;
 use cli::print::Output;
 use exit_code::Failure;
 use serde_json::Map;
+use server::backup::files::Listing;
 use server::backup::location::Location;
 use server::backup::s3::S3Flags;
 use store::backup;
@@ -33,7 +34,7 @@ pub async fn run(args: &VerifyArgs) -> Result<(), Failure> {
     if let Location::Path(path) = &source.location {
         directories.push(parent(path).to_owned());
     }
-    let catalog = read_listing(source.path(), &directories)?.catalog;
+    let Listing { catalog, stores } = read_listing(source.path(), &directories)?;
     // A snapshot without files then needs no permission to list a bucket.
     let beside = match catalog.is_empty() {
         true => Beside::expected(&source.location, &info, &args.s3),
@@ -54,7 +55,8 @@ pub async fn run(args: &VerifyArgs) -> Result<(), Failure> {
         return Ok(());
     }
     let problem = format!("the backup is incomplete: {}; {}", files.report.problem(), beside.advice(&info));
-    if beside.predates_files(&info) {
+    // During an upgrade, a server that saves files writes the earlier format. It has then recorded its file store.
+    if beside.predates_files(&info) && stores.is_empty() {
         eprintln!("Warning: the snapshot is intact, but {problem}.");
         return Ok(());
     }
