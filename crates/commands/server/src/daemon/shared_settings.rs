@@ -24,29 +24,27 @@ pub fn of_apiserver(config: &apiserver::Config) -> SharedSettings {
         ("--allow-simulated-nodes", config.allow_simulated_nodes.to_string()),
         ("--default-unreachable-toleration", toleration),
         ("--history-max-size", config.history.max_size.to_string()),
-        ("--history-retention", retention(config.history.retention)),
-        ("the use of --history-retention", usage(config.history.retention)),
         ("--oidc-issuer-url", String::new()),
         ("--service-account-issuer", config.issuer.urls.join(",")),
         ("--service-account-jwks-uri", config.issuer.jwks_uri.clone().unwrap_or_default()),
     ]);
     all.extend(config.oidc.iter().flat_map(|oidc| oidc.settings()));
+    let mut retentions = vec![("--history-retention", config.history.retention)];
     // A server may store nothing, and read from the others.
     if let Some(backend) = &config.files.backend {
         all.insert("--files", describe(backend));
         all.insert("--files-max-size", config.files.max_bytes.to_string());
-        all.insert("--files-retention", retention(config.files.max_age));
-        all.insert("the use of --files-retention", usage(config.files.max_age));
+        retentions.push(("--files-retention", config.files.max_age));
     }
     if let Some(backend) = &config.log_archive.backend {
         all.insert("--log-archive", describe(backend));
-        all.insert("--log-archive-retention", retention(config.log_archive.max_age));
-        all.insert("the use of --log-archive-retention", usage(config.log_archive.max_age));
+        retentions.push(("--log-archive-retention", config.log_archive.max_age));
         if matches!(backend, Backend::Bucket(_)) {
             all.insert("--log-archive-max-size", config.log_archive.max_bytes.to_string());
         }
     }
-    all.into_iter().map(|(flag, value)| (flag.to_owned(), value)).collect()
+    let all = all.into_iter().map(|(flag, value)| (flag.to_owned(), value));
+    all.chain(retentions.into_iter().flat_map(|(flag, set)| retention(flag, set))).collect()
 }
 
 /// Those of the controllers, the scheduler and the snapshot schedule.
@@ -66,14 +64,15 @@ pub fn of_member(
     all.into_iter().map(|(flag, value)| (flag.to_owned(), value)).chain(snapshots).collect()
 }
 
-/// Without one, as servers of 0.5.0 report their default.
-fn retention(set: Option<Duration>) -> String {
-    set.map_or_else(|| "720h0m0s".to_owned(), duration::format)
-}
-
-/// A retention of 30 days deletes what the default keeps.
-fn usage(set: Option<Duration>) -> String {
-    set.map(|_| "set".to_owned()).unwrap_or_default()
+/// The default is reported as the 30 days of 0.5.0. A retention of that length deletes what the default keeps, so a second entry
+/// tells them apart.
+fn retention(flag: &str, set: Option<Duration>) -> SharedSettings {
+    const DEFAULT: Duration = Duration::from_secs(30 * 86_400);
+    let mut entries = BTreeMap::from([(flag.to_owned(), duration::format(set.unwrap_or(DEFAULT)))]);
+    if set.is_none_or(|set| set == DEFAULT) {
+        entries.insert(format!("the use of {flag}"), set.map(|_| "set".to_owned()).unwrap_or_default());
+    }
+    entries
 }
 
 fn describe(backend: &Backend) -> String {
