@@ -69,7 +69,7 @@ pub struct PodView {
     pub exits: Vec<(String, i32)>,
     /// Its node has no record of how one of its containers ended, or no longer has its files.
     pub result_unknown: bool,
-    /// It ran when the restored snapshot was taken, and its node is lost.
+    /// It ran when the restored snapshot was taken, and its node is lost, or it was deleted to skip the wait for that.
     pub is_lost_in_restore: bool,
     /// Restarts of its init and app containers.
     pub restarts: i32,
@@ -248,7 +248,7 @@ impl PodView {
             ready_since,
             exits: exits(&status),
             result_unknown: containers().any(has_unknown_result) || has_lost_files(&status),
-            is_lost_in_restore: status.reason == api::silence::NODE_LOST
+            is_lost_in_restore: (status.reason == api::silence::NODE_LOST || was_deleted)
                 && meta.annotations.contains_key(api::restore::PAUSED),
             restarts: sum(containers().map(|container| container.restart_count)),
             failed_restarts: sum(containers().map(|container| container.failed_restarts)),
@@ -424,6 +424,24 @@ mod tests {
     use api::proto::meta_v1::{ObjectMeta, Time};
 
     use super::*;
+
+    #[test]
+    fn only_a_pod_that_ran_in_a_snapshot_and_was_given_up_is_lost_in_the_restore() {
+        let is_lost = |annotations: &[&str], reason: &str| {
+            let metadata = ObjectMeta {
+                deletion_timestamp: annotations
+                    .contains(&INTERRUPTED)
+                    .then_some(Time { seconds: Some(1), nanos: None }),
+                annotations: annotations.iter().map(|key| ((*key).to_owned(), "true".to_owned())).collect(),
+                ..Default::default()
+            };
+            let status = PodStatus { reason: reason.to_owned(), ..Default::default() };
+            PodView::of(Pod { metadata: Some(metadata), status: Some(status), ..Default::default() }).is_lost_in_restore
+        };
+        let (restored, node_lost) = (api::restore::PAUSED, api::silence::NODE_LOST);
+        assert!(is_lost(&[restored], node_lost) && is_lost(&[restored, INTERRUPTED], ""));
+        assert!(!is_lost(&[restored], "Evicted") && !is_lost(&[], node_lost) && !is_lost(&[INTERRUPTED], ""));
+    }
 
     #[test]
     fn a_pod_that_still_runs_has_not_finished_with_its_init_container() {
