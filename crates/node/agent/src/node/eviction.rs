@@ -154,6 +154,9 @@ pub fn message(shortage: &Shortage, candidate: &Candidate) -> String {
             );
         }
     }
+    if resource == "ephemeral-storage" && candidate.volumes > 0 {
+        message += &format!("The Pod's volumes were using {}. ", Quantity::bytes(candidate.volumes));
+    }
     message
 }
 
@@ -261,6 +264,9 @@ mod tests {
             "The node was low on resource: memory. Threshold quantity: 100Mi, available: 91240Ki. Container main was \
              using 900Mi, request is 256Mi, has larger consumption of memory. "
         );
+        shortage.signal = Signal::Disk;
+        let writer = Candidate { volumes: 280 << 20, ..candidate("p", 0, "0", 1) };
+        assert!(message(&shortage, &writer).ends_with("The Pod's volumes were using 280Mi. "));
         shortage.signal = Signal::Pids;
         assert!(message(&shortage, &candidate("p", 0, "0", 900)).ends_with("available: 91240Ki. "));
     }
