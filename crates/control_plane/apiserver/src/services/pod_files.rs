@@ -1,7 +1,8 @@
 //! Files that are still on a node, for `job download --live` and `--rescue`.
 //!
 //! The Pod may have been deleted, so every agent is asked. Agents know a namespace only by its name, which can be reused. A
-//! directory is therefore served only if its Job, or that Job's record, is in the present namespace.
+//! directory is therefore served only if its Job, or that Job's record, is in the present namespace. After a restore,
+//! that of an unknown Job is served to its [heirs](restored::heir).
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 
@@ -13,6 +14,7 @@ use apiserver_core::auth::{Attributes, Deed, OWN_GROUP, audit};
 use apiserver_core::job_lookup;
 use apiserver_core::model::context::RequestContext;
 use apiserver_core::model::resource::{pods, resource_of};
+use apiserver_files::blobs::restored;
 use proto::batch_v1::Job;
 use proto::core_v1::{Node, Pod};
 use proto::raftsman_v1::{
@@ -33,11 +35,15 @@ pub(crate) async fn list(
 ) -> Result<PodDirectories, StatusError> {
     let ListPodDirectoriesRequest { namespace, job: name, uid } = request;
     authorize(registry, ctx, "get", namespace)?;
-    let named = job_lookup::find(registry, &registry.authorizer, ctx, namespace, name, uid).await?.job;
+    let named = match job_lookup::find(registry, &registry.authorizer, ctx, namespace, name, uid).await {
+        Err(error) if error.is_not_found() && is_heir(registry, ctx, &["get"], namespace) => None,
+        found => Some(found?.job),
+    };
     let created = |job: &Job| time::opt(&job.metadata.as_ref()?.creation_timestamp);
-    let is_retry = |job: &Job| job.name() != name && retry::known_as(job) == name && created(job) >= created(&named);
-    let is_meant =
-        |job: Job| job.uid() == named.uid() || uid.is_empty() && is_retry(&job) && !retry::is_name_reused(&job);
+    let is_meant = |job: Job, named: &Job| {
+        let is_retry = job.name() != name && retry::known_as(&job) == name && created(&job) >= created(named);
+        job.uid() == named.uid() || uid.is_empty() && is_retry && !retry::is_name_reused(&job)
+    };
     let prefix = meta::cut(name, PREFIX_BYTES);
     // Before the agents respond, so that a Pod that fails meanwhile does not seem to have lost its directory.
     let known_pods = registry.caches.kind(pods()).prefixed(&format!("{namespace}/{prefix}"));
@@ -55,10 +61,17 @@ pub(crate) async fn list(
         directories.extend(others.filter_map(|pod| unavailable(&pod.decode().downcast::<Pod>()?, &responses)));
     });
     let jobs: BTreeSet<_> = sources(&directories).map(|source| (source.job.clone(), source.job_uid.clone())).collect();
-    for (name, uid) in jobs {
-        if !find(registry, namespace, &name, &uid).await?.is_some_and(is_meant) {
-            directories.retain(|it| it.source.as_ref().is_some_and(|it| (&it.job, &it.job_uid) != (&name, &uid)));
+    for (job, job_uid) in jobs {
+        let is_wanted = match &named {
+            Some(named) => find(registry, namespace, &job, &job_uid).await?.is_some_and(|job| is_meant(job, named)),
+            None => job == *name && (uid.is_empty() || job_uid == *uid),
+        };
+        if !is_wanted {
+            directories.retain(|it| it.source.as_ref().is_some_and(|it| (&it.job, &it.job_uid) != (&job, &job_uid)));
         }
+    }
+    if named.is_none() && directories.is_empty() {
+        return Err(job_lookup::not_found(name));
     }
     directories.sort_by_key(|directory| time::opt(&directory.time));
     let nodes = registry.caches.kind(resource_of::<Node>()).view("", 0).objects;
@@ -88,7 +101,8 @@ pub(crate) async fn read(
     }
     let source = source.clone().unwrap_or_default();
     audit::name(&source.pod);
-    if find(registry, namespace, &source.job, &source.job_uid).await?.is_none() {
+    let is_known = find(registry, namespace, &source.job, &source.job_uid).await?.is_some();
+    if !is_known && !is_heir(registry, ctx, &["get", "create"], namespace) {
         return Err(job_lookup::not_found(&source.job));
     }
     registry.agents.read_files(&source.node, request).await
@@ -96,6 +110,15 @@ pub(crate) async fn read(
 
 fn authorize(registry: &Registry, ctx: &RequestContext, verb: &str, namespace: &str) -> Result<(), StatusError> {
     audit::namespace(namespace);
+    permit(registry, ctx, verb, namespace)
+}
+
+fn is_heir(registry: &Registry, ctx: &RequestContext, verbs: &[&str], namespace: &str) -> bool {
+    restored::heir(registry, namespace)
+        .is_some_and(|heir| verbs.iter().all(|verb| permit(registry, ctx, verb, heir).is_ok()))
+}
+
+fn permit(registry: &Registry, ctx: &RequestContext, verb: &str, namespace: &str) -> Result<(), StatusError> {
     let attributes = Deed { namespace: Some(namespace), ..Deed::cluster_wide(verb, OWN_GROUP, files::RESOURCE) };
     registry.authorizer.authorize(&ctx.identity, &Attributes::Resource(attributes))
 }

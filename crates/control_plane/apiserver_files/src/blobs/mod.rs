@@ -3,7 +3,7 @@
 
 mod config;
 pub mod holders;
-pub(crate) mod restored;
+pub mod restored;
 pub mod store;
 
 pub use config::{Backend, Bucket, Config, PeerError, Peers};

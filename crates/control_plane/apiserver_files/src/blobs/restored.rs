@@ -6,10 +6,14 @@
 //! ```
 
 use api::status::StatusError;
+use api::time::{self, Instant};
+use apiserver_core::model::strategy;
 use apiserver_core::storage::cache::Caches;
 use apiserver_core::storage::handles::Handles;
 use apiserver_core::storage::records::{self, Record, Transaction};
 use serde::{Deserialize, Serialize};
+
+use super::store::IDENTIFYING_NAMESPACE;
 
 pub const ORPHANED_LOGS: &str = "/registry/raftsman.io/orphaned-logs/";
 /// With the Job's UID, it is the ID under which the files of a namespace list its orphaned logs.
@@ -61,6 +65,22 @@ impl Search {
 /// microseconds. `now` is in Unix milliseconds.
 pub fn is_recent(revision: i64, now: i64) -> bool {
     now - revision / 1000 < RECENT_MILLIS
+}
+
+/// Whether a recent restore may have forgotten an object that was `created` then.
+pub fn may_have_forgotten(handles: &Handles, created: Option<Instant>) -> bool {
+    let revision = handles.caches.revision();
+    is_recent(revision, handles.now().timestamp_millis())
+        && created.is_some_and(|created| created.timestamp_millis() <= revision / 1000)
+}
+
+/// After a recent restore, the namespace whose users get what a forgotten Job of `namespace` has left on a node. Nodes know only
+/// the name, which may have another owner unless the snapshot had it.
+pub fn heir<'a>(handles: &Handles, namespace: &'a str) -> Option<&'a str> {
+    let cached = handles.caches.kind(strategy::namespaces()).get(namespace);
+    let created = cached.and_then(|cached| time::opt(&cached.decode().metadata().creation_timestamp));
+    is_recent(handles.caches.revision(), handles.now().timestamp_millis())
+        .then(|| if may_have_forgotten(handles, created) { namespace } else { IDENTIFYING_NAMESPACE })
 }
 
 #[cfg(test)]

@@ -14,6 +14,7 @@ use proto::core_v1::{Node, Pod};
 use proto::raftsman_v1::ResultSource;
 
 use super::service::{Files, SUBJECT};
+use crate::blobs::restored;
 
 impl Files {
     /// `name` is a digest or a Job's `resultsId`, or empty.
@@ -95,6 +96,10 @@ impl Files {
             };
         }
         let job = job_lookup::find_unchecked(&self.handles, namespace, &source.job, &source.job_uid).await?;
+        // A node deletes the partial results of a Job that is not found, and keeps those that are rejected.
+        if job.is_none() && source.partial && restored::heir(&self.handles, namespace).is_some() {
+            return Err(status::bad_request("a restore may have forgotten the Pod's Job; --rescue gets its files"));
+        }
         let Some(results_id) = job.as_ref().and_then(|found| files::results_id(&found.job)) else {
             return Err(status::failure(404, "NotFound", "the Pod's Job has been deleted, or collects no files"));
         };

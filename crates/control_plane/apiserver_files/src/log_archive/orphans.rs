@@ -4,14 +4,16 @@ use std::collections::{BTreeMap, HashSet};
 use std::time::Duration;
 
 use api::status::StatusError;
+use api::time;
 use apiserver_core::model::strategy;
 use apiserver_core::reconciler::Reconciler;
 use apiserver_core::storage::handles::Handles;
 use apiserver_core::storage::job_record::BATCH;
-use apiserver_core::storage::records::{self, Transaction};
+use apiserver_core::storage::records::{self, Transaction, Update};
 use object_store::path::Path as Key;
 use object_store::{ObjectMeta, ObjectStoreExt};
 use proto::batch_v1::Job;
+use proto::raftsman_v1::LogRun;
 
 use super::sources::LogArchive;
 use super::store::{self, Store};
@@ -20,7 +22,7 @@ use crate::blobs::restored::{self, ORPHANED_LOGS, OrphanedLogs, Search};
 use crate::blobs::store::cluster_prefix;
 
 const RETRY_AFTER: Duration = Duration::from_secs(2);
-/// The newest Jobs that one server records.
+/// The newest Jobs that one search records, and the number at which uploads add no more.
 const JOBS_MAX: usize = 50_000;
 
 /// The logs of one Job, and one of them whose header names it.
@@ -57,6 +59,29 @@ impl LogArchive {
         let meant = named.filter(|record| uid.is_empty() || restored::split_logs_key(&record.key).1 == uid);
         let latest = meant.max_by_key(|record| record.value.time)?;
         Some(api::log_run::orphaned_job(namespace, name, restored::split_logs_key(&latest.key).1, self.handles.now()))
+    }
+
+    /// The UID of the namespace that has the run's log if a restore has forgotten its Job. `None` if none can have.
+    pub(super) fn heir_of(&self, run: &LogRun) -> Option<String> {
+        if !restored::may_have_forgotten(&self.handles, time::opt(&run.pod_created_at)) {
+            return None;
+        }
+        self.handles.namespace_uid(restored::heir(&self.handles, &run.namespace)?)
+    }
+
+    /// Records a log of an unknown Job that was still on its node at a restore, and returns [its namespace](Self::heir_of).
+    pub(super) async fn adopt_upload(&self, run: &LogRun, bytes: u64) -> Result<Option<String>, StatusError> {
+        let Some(namespace_uid) = self.heir_of(run) else { return Ok(None) };
+        let add = |old: Option<OrphanedLogs>| {
+            if old.is_none() && self.handles.caches.side.values(ORPHANED_LOGS).len() >= JOBS_MAX {
+                return Ok((Update::Keep, false));
+            }
+            let bytes = bytes + old.map_or(0, |old| old.bytes);
+            let time = self.handles.now().timestamp_millis();
+            Ok((Update::Put(OrphanedLogs { job: run.job.clone(), bytes, time }), true))
+        };
+        let is_recorded = self.handles.records().update(&restored::logs_key(&namespace_uid, &run.job_uid), add).await?;
+        Ok(is_recorded.then_some(namespace_uid))
     }
 
     async fn adopt_orphans(&self, store: &Store) -> Result<(), StatusError> {

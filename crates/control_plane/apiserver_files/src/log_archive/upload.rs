@@ -2,7 +2,7 @@
 //!
 //! The Pod and the Job may be gone by then, so the Pod cannot vouch for the upload. Instead, the caller must be the agent of the
 //! run's node, and the Job or its record must exist under that UID in that namespace. Nodes cannot read Jobs, so a node knows only
-//! the UIDs of Jobs that it has had a Pod of.
+//! the UIDs of Jobs that it has had a Pod of. After a restore, the logs of unknown Jobs become [orphans](super::orphans).
 
 use std::sync::OnceLock;
 use std::sync::atomic::Ordering;
@@ -194,7 +194,7 @@ impl LogArchive {
         if content != Content::Log && !self.has_upgraded_peers() {
             return Err(Refusal::Retry(format!("a log in parts needs cluster version {}", parts::SINCE)));
         }
-        let job = self.job_prefix(&self.verify(&run).await?, &run.job_uid)?;
+        let job = self.job_prefix(&self.verify(&run, log.encoded_len() as u64).await?, &run.job_uid)?;
         self.require_room(store, log.encoded_len() as u64)?;
         let _writing = Box::pin(self.begin_write(store)).await?;
         let object = if content == Content::Part {
@@ -245,7 +245,7 @@ impl LogArchive {
     }
 
     /// Returns the UID of the run's namespace.
-    async fn verify(&self, run: &LogRun) -> Result<String, Refusal> {
+    async fn verify(&self, run: &LogRun, bytes: u64) -> Result<String, Refusal> {
         let (handles, namespace) = (&self.handles, run.namespace.as_str());
         let pod = handles.cached(Target { resource: pods(), namespace, name: &run.pod });
         if pod.is_some_and(|pod| pod.uid() == run.pod_uid && pod.field("spec.nodeName") != run.node) {
@@ -258,10 +258,11 @@ impl LogArchive {
         if let Some(uid) = known_uid.filter(|_| job.is_some_and(|job| job.uid() == run.job_uid)) {
             return Ok(uid);
         }
-        match job_lookup::find_unchecked(handles, namespace, &run.job, &run.job_uid).await? {
-            Some(found) => Ok(found.namespace_uid),
-            None => Err(Refusal::Discard(format!("Job {} was deleted and has no record", run.job))),
+        if let Some(found) = job_lookup::find_unchecked(handles, namespace, &run.job, &run.job_uid).await? {
+            return Ok(found.namespace_uid);
         }
+        let heir = Box::pin(self.adopt_upload(run, bytes)).await?;
+        heir.ok_or_else(|| Refusal::Discard(format!("Job {} was deleted and has no record", run.job)))
     }
 
     /// For an upload or its second copy.

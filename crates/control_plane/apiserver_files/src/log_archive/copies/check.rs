@@ -107,7 +107,7 @@ impl LogArchive {
 
     /// The object of a run, and its parts if a server has the list. Nothing for a run that no server would store.
     async fn objects_of(&self, run: &LogRun, has_parts: bool) -> Result<Vec<PeerLogObject>, StatusError> {
-        let namespace_uid = self.handles.namespace_uid(&run.namespace);
+        let namespace_uid = self.run_namespace_uid(run);
         let Some(namespace_uid) = namespace_uid.filter(|_| name::validate(run).is_ok()) else { return Ok(Vec::new()) };
         let mut names = vec![name::object(run)];
         if has_parts {
@@ -127,6 +127,10 @@ impl LogArchive {
         Ok(keys.into_iter().map(|key| PeerLogObject { key, bytes: 0 }).collect())
     }
 
+    fn run_namespace_uid(&self, run: &LogRun) -> Option<String> {
+        self.heir_of(run).or_else(|| self.handles.namespace_uid(&run.namespace))
+    }
+
     async fn holdings_of(&self, holders: &[Holder], objects: &[PeerLogObject]) -> Holdings {
         let found = match self.copier.is_paused(&holders[0].location) {
             true => None,
@@ -137,7 +141,7 @@ impl LogArchive {
 
     fn was_given_up(&self, ledgers: &[Ledger], check: &LogCopyCheck) -> bool {
         let Some(run) = &check.run else { return false };
-        let namespace_uid = self.handles.namespace_uid(&run.namespace).unwrap_or_default();
+        let namespace_uid = self.run_namespace_uid(run).unwrap_or_default();
         let finished_at = api::time::opt(&run.finished_at).unwrap_or_default().timestamp();
         let now = self.handles.now().timestamp();
         ledgers.iter().any(|ledger| ledger.has_given_up(&namespace_uid, finished_at, now))
