@@ -83,7 +83,9 @@ fn results_stay_whole_until_their_space_is_needed() {
         team.raftsman(&["job", "cancel", "draft"]).ok();
         let restart_after = |team: &mut Team, days: i64| {
             team.stop("a");
-            Machine::at(team.data_dir("a")).set_clock_offset(days * 86_400_000);
+            for machine in [Machine::at(team.data_dir("a")), Machine::script()] {
+                machine.set_clock_offset(days * 86_400_000);
+            }
             team.start_as("a", &["server", "--history-retention=30d"]);
         };
         restart_after(&mut team, 29);
