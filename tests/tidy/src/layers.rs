@@ -20,7 +20,7 @@ const TABLES: &[(&str, Layers)] = &[
     ("apiserver", APISERVER),
     ("apiserver_core", APISERVER_CORE),
     ("apiserver_core/storage", STORAGE),
-    ("apiserver_files", &[&["blobs"], &["files", "log_archive"]]),
+    ("apiserver_files", &[&["blobs"], &["files"], &["log_archive"]]),
     ("apiserver/services", SERVICES),
     ("apiserver/frontends", FRONTENDS),
     // docs/internals/controllers.md

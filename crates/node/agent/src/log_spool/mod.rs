@@ -10,10 +10,12 @@
 //! Nothing here is synced: the shim has synced the log, and an entry that a crash damages is made again from the Pod's directory.
 
 mod bound;
+mod dropping;
 mod entry;
 mod large;
 mod metrics;
 mod progress;
+mod queue;
 mod restate;
 mod spool;
 #[cfg(test)]

@@ -16,22 +16,6 @@ use super::spool::LogSpool;
 /// A log that cannot be read is tried this often, because the node may only be out of file descriptors.
 const READ_ATTEMPTS: u32 = 5;
 
-/// The uploads of each queue do not wait for those of the other.
-#[derive(Clone, Copy, PartialEq)]
-pub(super) enum Queue {
-    /// Many in one request.
-    Small,
-    /// One at a time.
-    Large,
-}
-
-impl Entry {
-    /// `None` if it is stored.
-    pub(super) fn queue(&self) -> Option<Queue> {
-        (!self.is_stored).then_some(if self.shape == Shape::Small { Queue::Small } else { Queue::Large })
-    }
-}
-
 impl LogSpool {
     /// Keeps an uploaded entry until its log has a second copy. Blocking.
     pub(super) fn note_stored(&self, entry: &Entry) {

@@ -20,7 +20,7 @@ use tokio::sync::Notify;
 use super::bound::Bound;
 use super::entry::{self, Entry};
 use super::metrics::Metrics;
-use super::progress::Queue;
+use super::queue::Queue;
 use crate::runtime::LOG_RUN_DONE;
 use crate::runtime::listing::{is_plain, names};
 use crate::types::{Exit, StartId};

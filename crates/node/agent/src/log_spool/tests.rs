@@ -11,7 +11,7 @@ use tempfile::TempDir;
 
 use super::LogSpool;
 use super::entry::{Entry, Shape, id_of};
-use super::progress::Queue;
+use super::queue::Queue;
 
 const LOG_BYTES: u64 = 100_000;
 

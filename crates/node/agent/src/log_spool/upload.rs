@@ -11,7 +11,7 @@ use proto::raftsman_v1::{LogCopyCheck, LogUpload, LogUploadResult, UploadLogsReq
 use tokio::sync::Mutex;
 
 use super::entry::{Entry, Shape};
-use super::progress::Queue;
+use super::queue::Queue;
 use super::spool::LogSpool;
 
 /// A batch ends with the log or the part that reaches this size.
