@@ -334,6 +334,7 @@ bench: build-lto peers bench-failover bench-queues bench-week
 	scripts/bench_dns.sh "$(WITH_LTO)"
 	scripts/bench_files.sh "$(WITH_LTO)"
 	scripts/bench_checkpoints.sh "$(WITH_LTO)"
+	scripts/bench_logs.sh "$(WITH_LTO)"
 	"$(WITH_LTO)" bench authorization
 	$(RELEASE) cargo bench --locked --profile dist --workspace --bench store --bench containers --bench cron
 
