@@ -55,7 +55,7 @@ fn upgrade(members: &mut Members, index: usize) {
     assert_eq!(members.stop(index), Some(0), "{}", members.log(index));
     members.set_binary(index, None);
     // Some members have a small disk.
-    members.launch_as(index, "new", &["--files-min-free=0"], &[]);
+    members.launch_as(index, "new", &["--files-min-free=0", "--log-archive-min-free=0"], &[]);
     members.wait_ready(index);
 }
 
