@@ -134,31 +134,42 @@ impl Uploader {
 
     /// Returns whether any of the next stored entries needs no further check.
     async fn check_copies(&self, count: usize) -> bool {
-        let entries = self.spool.next(None, count);
-        if entries.is_empty() {
-            return false;
-        }
+        let mut entries = self.spool.next(None, count);
         let check =
             |entry: &Entry| LogCopyCheck { run: Some(entry.run.clone()), has_parts: entry.shape != Shape::Small };
-        let request = UploadLogsRequest { uploads: Vec::new(), checks: entries.iter().map(check).collect() };
+        let (mut has_response, mut has_progress) = (false, false);
+        // Every server is asked about an absent log, because the one that has just evicted it is the first to know.
         for server in self.client.current_server_first() {
+            if entries.is_empty() {
+                return has_progress;
+            }
+            let request = UploadLogsRequest { uploads: Vec::new(), checks: entries.iter().map(check).collect() };
             let Ok(results) = self.client.upload_logs_to(&server, &request).await else { continue };
-            let has_progress = results.iter().any(|result| !result.needs_copy);
+            // A server without a quorum says of every log that it needs a copy.
+            let is_first = !std::mem::replace(&mut has_response, true);
+            has_progress |= results.iter().any(|result| !result.needs_copy);
             let apply = move |spool: &LogSpool| {
-                for (entry, result) in entries.iter().zip(results) {
+                let mut absent = Vec::new();
+                for (entry, result) in entries.into_iter().zip(results) {
                     match result {
-                        LogUploadResult { needs_copy: true, .. } => spool.note_attempt(entry),
-                        LogUploadResult { retry: true, .. } => spool.note_lost(entry),
-                        _ => _ = spool.remove(entry),
+                        LogUploadResult { needs_copy: true, .. } if is_first => spool.note_attempt(&entry),
+                        LogUploadResult { needs_copy: true, .. } | LogUploadResult { retry: true, .. } => {
+                            absent.push(entry)
+                        }
+                        _ => _ = spool.remove(&entry),
                     }
                 }
+                absent
             };
-            self.spool.unblock(apply).await;
-            return has_progress;
+            entries = self.spool.unblock(apply).await;
         }
-        // So that runs under the node's earlier name do not block the others.
-        entries.iter().for_each(|entry| self.spool.note_attempt(entry));
-        false
+        if has_response {
+            self.spool.unblock(move |spool| entries.iter().for_each(|entry| spool.note_lost(entry))).await;
+        } else {
+            // So that runs under the node's earlier name do not block the others.
+            entries.iter().for_each(|entry| self.spool.note_attempt(entry));
+        }
+        has_progress
     }
 
     async fn send(&self, queue: Queue) -> Sent {
