@@ -137,17 +137,16 @@ export class Cluster {
     });
   }
 
-  /** Opens a stream as the admin, and passes on its text until `signal` aborts it. */
-  watch(path: string, signal: AbortSignal, received: (text: string) => void): void {
+  /** Opens a stream as the admin, and passes on its text until `signal` aborts it. Resolves when the server responds. */
+  async watch(path: string, signal: AbortSignal, received: (text: string) => void): Promise<void> {
     const options = { headers: { authorization: `Bearer ${this.adminToken}` }, ca: this.#agent?.options.ca, signal };
     const failed = (error: Error) => {
       if (!signal.aborted) throw error;
     };
-    request(this.#api + path, options, (response) =>
+    const sent = request(this.#api + path, options, (response) =>
       response.setEncoding('utf8').on('data', received).on('error', failed),
-    )
-      .on('error', failed)
-      .end();
+    );
+    await once(sent.on('error', failed).end(), 'response');
   }
 
   get url(): string {

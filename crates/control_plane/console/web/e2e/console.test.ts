@@ -309,7 +309,10 @@ test('50 open consoles all see the last of a series of changes', async (t) => {
   }
   const consoles = Array.from({ length: 50 }, () => ({ text: '', closer: new AbortController() }));
   t.after(() => consoles.forEach(({ closer }) => closer.abort()));
-  consoles.forEach((one) => cluster.watch('/ui/rows/jobs?sort=state', one.closer.signal, (text) => (one.text += text)));
+  // One at a time, so that no TLS handshake waits for the others until the server's timeout.
+  for (const one of consoles) {
+    await cluster.watch('/ui/rows/jobs?sort=state', one.closer.signal, (text) => (one.text += text));
+  }
   await eventually('the first rows', () => consoles.every((one) => one.text.includes('after-the-restart')));
   t.diagnostic(`server load: ${without} % of a core without consoles, ${await load()} % with 50`);
   await cluster.createJob('team-b', job('the-last-change', 'true', { spec: { suspend: true } }));
