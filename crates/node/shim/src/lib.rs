@@ -1,5 +1,5 @@
 //! The files by which an agent and a container's shim know each other. The agent and the shim (`supervisor` in the crate `runtime`)
-//! both write and read them with this library. It uses std, libc and zstd only, for there is a shim in memory for each container.
+//! both write and read them with this library. It uses only std, libc and zstd, because each container has a shim in memory.
 //!
 //! Each start of a container has a folder of its own:
 //!

@@ -203,8 +203,7 @@ fn access(args: &SaveArgs, info: &Info, listing: &Listing, named_store: Option<L
     }
 }
 
-/// A file beside `path`, of a name that nobody has, which goes unless it is kept. Its owner alone may read it, for it holds every
-/// Secret.
+/// Creates a temporary file with a unique name beside `path`. Only its owner can read it, because it holds every Secret.
 fn begin(path: &Path) -> std::io::Result<NamedTempFile> {
     let name = path.file_name().unwrap_or_default().to_string_lossy();
     tempfile::Builder::new().prefix(&format!("{name}.")).suffix(".part").tempfile_in(parent(path))
@@ -224,7 +223,8 @@ mod tests {
     fn a_snapshot_touches_no_file_of_others() {
         use std::os::unix::fs::PermissionsExt;
         let folder = tempfile::tempdir().unwrap();
-        let (part, path) = (folder.path().join("x.part"), folder.path().join("x.db"));
+        let part = folder.path().join("x.part");
+        let path = folder.path().join("x.db");
         std::fs::write(&part, "mine").unwrap();
         let mut file = begin(&path).unwrap();
         let beside = file.path().to_owned();

@@ -104,7 +104,8 @@ pub(crate) async fn begin(directory: &Path, cluster: u64) -> Result<NamedTempFil
 /// The free bytes on the disk of `file`, and how many of them must stay free because the store is on it too.
 pub(crate) fn space(file: &File, data_dir: &Path, quota: i64) -> io::Result<(u64, u64)> {
     let disk = nix::sys::statvfs::fstatvfs(file)?;
-    let (total, free) = (disk.blocks() * disk.fragment_size(), disk.blocks_available() * disk.fragment_size());
+    let total = disk.blocks() * disk.fragment_size();
+    let free = disk.blocks_available() * disk.fragment_size();
     if total == 0 {
         // Some FUSE file systems report no size.
         return Ok((u64::MAX, 0));

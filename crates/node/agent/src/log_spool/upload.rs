@@ -137,7 +137,8 @@ impl Uploader {
         let mut entries = self.spool.next(None, count);
         let check =
             |entry: &Entry| LogCopyCheck { run: Some(entry.run.clone()), has_parts: entry.shape != Shape::Small };
-        let (mut has_response, mut has_progress) = (false, false);
+        let mut has_response = false;
+        let mut has_progress = false;
         // Every server is asked about an absent log, because the one that has just evicted it is the first to know.
         for server in self.client.current_server_first() {
             if entries.is_empty() {
